@@ -23,7 +23,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 			func() float64 { return float64(v.Load()) }))
 	}
 	for outcome, v := range map[string]*atomic.Uint64{"found": &m.found, "absent": &m.absent, "failed": &m.failed} {
-		counter("grayfed_dns_lookups_total", "Lookups of upstreams' names, by outcome.", prometheus.Labels{"outcome": outcome}, v)
+		counter("grayfed_dns_resolver_lookups_total", "Lookups of upstreams' names, by outcome.", prometheus.Labels{"outcome": outcome}, v)
 	}
 	for _, c := range collectors {
 		if err := reg.Register(c); err != nil {

@@ -164,8 +164,8 @@ func (r *rig) wantMetrics(found, absent, failed float64) {
 		}
 	}
 	want := map[string]float64{
-		"grayfed_dns_lookups_total found": found, "grayfed_dns_lookups_total absent": absent,
-		"grayfed_dns_lookups_total failed": failed,
+		"grayfed_dns_resolver_lookups_total found": found, "grayfed_dns_resolver_lookups_total absent": absent,
+		"grayfed_dns_resolver_lookups_total failed": failed,
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		r.t.Errorf("metrics %v, want %v", got, want)
