@@ -65,7 +65,7 @@ func newMetrics(reg prometheus.Registerer, r *Registry) error {
 	counter("grayfed_registry_rejected_heartbeats_total", "Heartbeats refused by this edge, for their token for example.", c.refusedBeats.Load)
 	counter("grayfed_registry_lost_relays_total", "Heartbeats relayed to this edge and dropped because too many waited.", c.lostRelays.Load)
 	counter("grayfed_registry_rejected_replays_total", "Queued writes dropped because the instance was removed, replaced or taken over since, or because they were too old.", c.refusedPlays.Load)
-	counter("grayfed_registry_refused_queued_writes_total", "Writes refused because too many waited for etcd.", func() uint64 { _, overflow := r.pending.len(); return overflow })
+	counter("grayfed_registry_queue_overflows_total", "Writes refused because too many waited for etcd.", func() uint64 { _, overflow := r.pending.len(); return overflow })
 	for _, collector := range collectors {
 		if err := reg.Register(collector); err != nil {
 			return fmt.Errorf("register metrics of the registry: %w", err)
