@@ -63,7 +63,7 @@ func newMetrics(reg prometheus.Registerer, r *Registry) error {
 	counter("grayfed_registry_stray_heartbeats_total", "Heartbeats passed on to this edge for what it does not own.", c.strayBeats.Load)
 	counter("grayfed_registry_relayed_heartbeats_total", "Heartbeats given to another edge while this one had no lease.", c.relayedBeats.Load)
 	counter("grayfed_registry_rejected_heartbeats_total", "Heartbeats refused by this edge, for their token for example.", c.refusedBeats.Load)
-	counter("grayfed_registry_lost_relays_total", "Heartbeats relayed to this edge and dropped because too many waited.", c.lostRelays.Load)
+	counter("grayfed_registry_relay_overflows_total", "Heartbeats relayed to this edge and dropped because too many waited.", c.lostRelays.Load)
 	counter("grayfed_registry_rejected_replays_total", "Queued writes dropped because the instance was removed, replaced or taken over since, or because they were too old.", c.refusedPlays.Load)
 	counter("grayfed_registry_queue_overflows_total", "Writes refused because too many waited for etcd.", func() uint64 { _, overflow := r.pending.len(); return overflow })
 	for _, collector := range collectors {
