@@ -60,7 +60,7 @@ func newMetrics(reg prometheus.Registerer, r *Registry) error {
 	counter("grayfed_registry_adopted_instances_total", "Instances adopted by this edge.", c.adopted.Load)
 	counter("grayfed_registry_expired_instances_total", "Instances removed by this edge because their heartbeats ended.", c.expired.Load)
 	counter("grayfed_registry_forwarded_heartbeats_total", "Heartbeats passed on to the owner.", c.forwarded.Load)
-	counter("grayfed_registry_stray_heartbeats_total", "Heartbeats passed on to this edge for what it does not own.", c.strayBeats.Load)
+	counter("grayfed_registry_misdirected_heartbeats_total", "Heartbeats passed on to this edge for what it does not own.", c.strayBeats.Load)
 	counter("grayfed_registry_relayed_heartbeats_total", "Heartbeats given to another edge while this one had no lease.", c.relayedBeats.Load)
 	counter("grayfed_registry_rejected_heartbeats_total", "Heartbeats refused by this edge, for their token for example.", c.refusedBeats.Load)
 	counter("grayfed_registry_relay_overflows_total", "Heartbeats relayed to this edge and dropped because too many waited.", c.lostRelays.Load)
