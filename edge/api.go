@@ -221,10 +221,10 @@ func (e *Edge) instanceEvent(ev registry.Event) {
 		told.By = &ev.By
 	}
 	told.Detail = map[registry.EventKind]string{
-		registry.EventExpired:       "its heartbeats have ended",
-		registry.EventStale:         "no heartbeat of it is accepted, health checks alone judge it",
-		registry.EventReplayRefused: "a change that waited for etcd was dropped: the instance was removed, replaced or taken over in the meantime",
-		registry.EventReplayExpired: "a change that waited for etcd was dropped: it is too old",
+		registry.EventExpired:        "its heartbeats have ended",
+		registry.EventStale:          "no heartbeat of it is accepted, health checks alone judge it",
+		registry.EventReplayRejected: "a change that waited for etcd was dropped: the instance was removed, replaced or taken over in the meantime",
+		registry.EventReplayExpired:  "a change that waited for etcd was dropped: it is too old",
 	}[ev.Kind]
 	if ev.Kind == registry.EventExpired && ev.Owner == e.self.ID {
 		e.log.Warn("instance removed, its heartbeats have ended", "instance", ev.String())

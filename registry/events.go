@@ -28,10 +28,10 @@ const (
 	// EventSuperseded: a write of this edge was overwritten, by another edge
 	// or by a concurrent write of this one.
 	EventSuperseded EventKind = "superseded"
-	// EventReplayRefused: a write that was queued while etcd was away was
+	// EventReplayRejected: a write that was queued while etcd was away was
 	// dropped, because the instance was removed, registered by another program
 	// or taken over by another edge since.
-	EventReplayRefused EventKind = "replay-refused"
+	EventReplayRejected EventKind = "replay-rejected"
 	// EventReplayExpired: a queued write grew too old to be replayed safely.
 	EventReplayExpired EventKind = "replay-expired"
 )

@@ -175,7 +175,7 @@ func TestReplayOfAWriteThatWasMade(t *testing.T) {
 	if i := b.get("u1"); i.Draining || i.Weight != 7 {
 		t.Errorf("etcd holds draining %t, weight %d", i.Draining, i.Weight)
 	}
-	if told := a.events.of("u1", EventReplayRefused); len(told) != 0 {
+	if told := a.events.of("u1", EventReplayRejected); len(told) != 0 {
 		t.Errorf("told %+v", told)
 	}
 }

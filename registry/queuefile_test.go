@@ -151,7 +151,7 @@ func TestRestartRepeatsNoWriteThatWasMade(t *testing.T) {
 			if now := r.revision("u1"); now != ended {
 				t.Errorf("the drain was ended at %d, and the instance written again at %d", ended, now)
 			}
-			if told := a.events.of("u1", EventReplayRefused); len(told) != 0 {
+			if told := a.events.of("u1", EventReplayRejected); len(told) != 0 {
 				t.Errorf("told %+v", told)
 			}
 		})

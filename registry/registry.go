@@ -168,7 +168,7 @@ type Status struct {
 	// What only grows since the start.
 	Malformed, Conflicts, Relists, Adopted, Expired uint64
 	Forwarded, StrayHeartbeats, Relayed             uint64
-	ReplaysRefused, QueueOverflows                  uint64
+	ReplaysRejected, QueueOverflows                 uint64
 }
 
 // Status returns the registry's state at this moment.
@@ -185,7 +185,7 @@ func (r *Registry) Status() Status {
 	c := &r.counters
 	s.Malformed, s.Conflicts, s.Relists = c.malformed.Load(), c.conflicts.Load(), c.relists.Load()
 	s.Adopted, s.Expired, s.Forwarded = c.adopted.Load(), c.expired.Load(), c.forwarded.Load()
-	s.StrayHeartbeats, s.ReplaysRefused = c.strayBeats.Load(), c.refusedPlays.Load()
+	s.StrayHeartbeats, s.ReplaysRejected = c.strayBeats.Load(), c.refusedPlays.Load()
 	s.Relayed = c.relayedBeats.Load()
 	return s
 }

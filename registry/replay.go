@@ -171,7 +171,7 @@ func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 		}
 		return err
 	}
-	e := Event{Kind: EventReplayRefused, Key: w.key, Stamp: w.stamp, By: stored.stamp(), Revision: stored.mod}
+	e := Event{Kind: EventReplayRejected, Key: w.key, Stamp: w.stamp, By: stored.stamp(), Revision: stored.mod}
 	if errors.Is(err, errReplayAge) {
 		e.Kind = EventReplayExpired
 	}

@@ -130,7 +130,7 @@ func TestWritesWaitForEtcd(t *testing.T) {
 	if order := []int64{stored[key("u1")].Revision, stored[key("u2")].Revision, r.revision("u3"), stored[key("u4")].Revision}; order[0] >= order[1] || order[1] >= order[2] || order[2] >= order[3] {
 		t.Errorf("replayed at %v", order)
 	}
-	if s := a.Status(); s.ReplaysRefused != 0 || s.Owned != 3 {
+	if s := a.Status(); s.ReplaysRejected != 0 || s.Owned != 3 {
 		t.Errorf("status %+v", s)
 	}
 }
@@ -194,12 +194,12 @@ func TestReplayUndoesNoLaterWrite(t *testing.T) {
 				t.Errorf("nobody else wrote: %+v", i)
 			}
 			for n, id := range ids {
-				told := a.events.of(id, EventReplayRefused)
+				told := a.events.of(id, EventReplayRejected)
 				if refused := n < 4; refused && (len(told) != 1 || told[0].Stamp.Origin != "a" || told[0].Revision != r.revision(id)) || !refused && len(told) != 0 {
 					t.Errorf("of %s a was told %+v", id, told)
 				}
 			}
-			if s := a.Status(); s.ReplaysRefused != 4 {
+			if s := a.Status(); s.ReplaysRejected != 4 {
 				t.Errorf("status %+v", s)
 			}
 		})
@@ -232,7 +232,7 @@ func TestReplayLeavesInstancesOfOtherEdgesAlone(t *testing.T) {
 	}
 	a.gate.reopen(r.etcd)
 	for _, id := range ids {
-		eventually(t, "the change is refused", func() bool { return len(a.events.of(id, EventReplayRefused)) == 1 })
+		eventually(t, "the change is refused", func() bool { return len(a.events.of(id, EventReplayRejected)) == 1 })
 		if now := r.revision(id); now != before[id] {
 			t.Errorf("%s was written at %d, and at %d by the replay", id, before[id], now)
 		}
@@ -311,7 +311,7 @@ func TestReplayAfterARegistrationThatSaysNothingNew(t *testing.T) {
 			eventually(t, "adopted", b.ownedBy("u1", "b"))
 			a.gate.reopen(r.etcd)
 			eventually(t, "replayed", func() bool { return a.Status().Queued == 0 })
-			if stored, _, _ := r.stored(); !stored[key("u1")].Draining || a.Status().ReplaysRefused != 0 {
+			if stored, _, _ := r.stored(); !stored[key("u1")].Draining || a.Status().ReplaysRejected != 0 {
 				t.Errorf("the drain was lost: %+v", a.events.of("u1"))
 			}
 		})

@@ -87,7 +87,7 @@ func (l *eventLog) shared() []string {
 	var out []string
 	for _, e := range l.all {
 		switch e.Kind {
-		case EventSuperseded, EventReplayRefused, EventReplayExpired:
+		case EventSuperseded, EventReplayRejected, EventReplayExpired:
 		default:
 			out = append(out, fmt.Sprintf("%d %s %s %s<%s", e.Revision, e.Kind, e.Stamp, e.Owner, e.Previous))
 		}

@@ -168,7 +168,7 @@ func TestRegistryEventsAreDescribed(t *testing.T) {
 	for _, kind := range []registry.EventKind{
 		registry.EventRegistered, registry.EventUpdated, registry.EventDraining, registry.EventFailed, registry.EventAdopted, registry.EventOrphaned,
 		registry.EventStale, registry.EventResumed, registry.EventDeregistered, registry.EventExpired, registry.EventExpiredOrphan,
-		registry.EventSuperseded, registry.EventReplayRefused, registry.EventReplayExpired,
+		registry.EventSuperseded, registry.EventReplayRejected, registry.EventReplayExpired,
 	} {
 		if !described["instance."+string(kind)] {
 			t.Errorf("%s is not described", kind)
@@ -177,7 +177,7 @@ func TestRegistryEventsAreDescribed(t *testing.T) {
 	for _, kind := range []api.EventType{
 		api.EventInstanceRegistered, api.EventInstanceUpdated, api.EventInstanceDraining, api.EventInstanceFailed, api.EventInstanceAdopted,
 		api.EventInstanceOrphaned, api.EventInstanceStale, api.EventInstanceResumed, api.EventInstanceDeregistered, api.EventInstanceExpired, api.EventInstanceOrphanExpired,
-		api.EventInstanceSuperseded, api.EventInstanceReplayRefused, api.EventInstanceReplayExpired,
+		api.EventInstanceSuperseded, api.EventInstanceReplayRejected, api.EventInstanceReplayExpired,
 		api.EventInstanceEjected, api.EventInstanceReadmitted, api.EventZoneDemoted, api.EventZoneRestored, api.EventFailover,
 		api.EventEdge, api.EventDocumentsApplied, api.EventDocumentsRejected, api.EventSettingsRejected, api.EventSettingsApplied, api.EventMissed,
 	} {

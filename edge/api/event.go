@@ -12,20 +12,20 @@ type EventType string
 // The types. Those of instances are seen by every edge in etcd's order, but
 // for the last five, which only the edge concerned tells.
 const (
-	EventInstanceRegistered    EventType = "instance.registered"
-	EventInstanceUpdated       EventType = "instance.updated"
-	EventInstanceDraining      EventType = "instance.draining"
-	EventInstanceFailed        EventType = "instance.failed"
-	EventInstanceAdopted       EventType = "instance.adopted"
-	EventInstanceOrphaned      EventType = "instance.orphaned"
-	EventInstanceStale         EventType = "instance.stale"
-	EventInstanceResumed       EventType = "instance.resumed"
-	EventInstanceDeregistered  EventType = "instance.deregistered"
-	EventInstanceExpired       EventType = "instance.expired"
-	EventInstanceOrphanExpired EventType = "instance.orphan-expired"
-	EventInstanceSuperseded    EventType = "instance.superseded"
-	EventInstanceReplayRefused EventType = "instance.replay-refused"
-	EventInstanceReplayExpired EventType = "instance.replay-expired"
+	EventInstanceRegistered     EventType = "instance.registered"
+	EventInstanceUpdated        EventType = "instance.updated"
+	EventInstanceDraining       EventType = "instance.draining"
+	EventInstanceFailed         EventType = "instance.failed"
+	EventInstanceAdopted        EventType = "instance.adopted"
+	EventInstanceOrphaned       EventType = "instance.orphaned"
+	EventInstanceStale          EventType = "instance.stale"
+	EventInstanceResumed        EventType = "instance.resumed"
+	EventInstanceDeregistered   EventType = "instance.deregistered"
+	EventInstanceExpired        EventType = "instance.expired"
+	EventInstanceOrphanExpired  EventType = "instance.orphan-expired"
+	EventInstanceSuperseded     EventType = "instance.superseded"
+	EventInstanceReplayRejected EventType = "instance.replay-rejected"
+	EventInstanceReplayExpired  EventType = "instance.replay-expired"
 
 	// EventInstanceEjected and EventInstanceReadmitted: this edge's own evidence
 	// against an instance, and its end; Detail has the reason, and how long it lasted.
