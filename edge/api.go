@@ -80,7 +80,7 @@ func (r registrar) Heartbeat(ctx context.Context, key federation.Key) error {
 	return apiError(r.edge.registry.Heartbeat(ctx, key))
 }
 
-func (r registrar) RefusedHeartbeat(key federation.Key) { r.edge.registry.RefusedHeartbeat(key) }
+func (r registrar) RejectedHeartbeat(key federation.Key) { r.edge.registry.RejectedHeartbeat(key) }
 
 // apiError says in the API's words what the registry refused.
 func apiError(err error) error {

@@ -19,10 +19,10 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// TestRefusedHeartbeatsLoseNoRequests: the token of living instances is removed for several
+// TestRejectedHeartbeatsLoseNoRequests: the token of living instances is removed for several
 // times their TTL. All stay in use, except one that dies, and end as they were when the token
 // is back.
-func TestRefusedHeartbeatsLoseNoRequests(t *testing.T) {
+func TestRejectedHeartbeatsLoseNoRequests(t *testing.T) {
 	const operator, program = "operator-0123456789", "program-0123456789"
 	etcd, _ := startEtcd(t)
 	p := settings(t, "az1", etcd)

@@ -137,8 +137,8 @@ func TestSilenceOfManyIsDoubtedByService(t *testing.T) {
 	}
 }
 
-// TestRefusedHeartbeatsForTenMinutes: the token of 1,000 living instances is not accepted.
-func TestRefusedHeartbeatsForTenMinutes(t *testing.T) {
+// TestRejectedHeartbeatsForTenMinutes: the token of 1,000 living instances is not accepted.
+func TestRejectedHeartbeatsForTenMinutes(t *testing.T) {
 	t.Parallel()
 	const count = 1000
 	h := newHolding(ids(count)...)
@@ -171,9 +171,9 @@ func TestRefusedHeartbeatsForTenMinutes(t *testing.T) {
 	}
 }
 
-// TestRefusedHeartbeatsAreNotSilence: the token of some instances has not been accepted for
+// TestRejectedHeartbeatsAreNotSilence: the token of some instances has not been accepted for
 // long. Another instance that falls silent is still removed.
-func TestRefusedHeartbeatsAreNotSilence(t *testing.T) {
+func TestRejectedHeartbeatsAreNotSilence(t *testing.T) {
 	t.Parallel()
 	h := newHolding(ids(20)...)
 	const now = 5 * time.Minute

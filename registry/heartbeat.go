@@ -131,12 +131,12 @@ func (r *Registry) refresh(key federation.Key) (own bool) {
 	return r.view.refresh(key, time.Now())
 }
 
-// RefusedHeartbeat notes that a heartbeat of an instance has come and was refused, for its
+// RejectedHeartbeat notes that a heartbeat of an instance has come and was refused, for its
 // token for example. So the instance is not silent, and its owner keeps it as stale. That is
-// all: anybody can send such a heartbeat. RefusedHeartbeat does not block.
-func (r *Registry) RefusedHeartbeat(key federation.Key) {
+// all: anybody can send such a heartbeat. RejectedHeartbeat does not block.
+func (r *Registry) RejectedHeartbeat(key federation.Key) {
 	r.counters.refusedBeats.Add(1)
-	if r.RefusedHeartbeatFromPeer(key) {
+	if r.RejectedHeartbeatFromPeer(key) {
 		return
 	}
 	select {
@@ -145,9 +145,9 @@ func (r *Registry) RefusedHeartbeat(key federation.Key) {
 	}
 }
 
-// RefusedHeartbeatFromPeer takes a heartbeat that another edge has refused. It reports whether
+// RejectedHeartbeatFromPeer takes a heartbeat that another edge has refused. It reports whether
 // this edge owns the instance.
-func (r *Registry) RefusedHeartbeatFromPeer(key federation.Key) (own bool) {
+func (r *Registry) RejectedHeartbeatFromPeer(key federation.Key) (own bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	held, own := r.view.beats[key]

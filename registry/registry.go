@@ -107,9 +107,9 @@ func (r *Registry) SetForward(forward func(ctx context.Context, owner string, ke
 	r.forward.Store(&forward)
 }
 
-// SetForwardRefused says how the living owner of an instance learns that a heartbeat of it
+// SetForwardRejected says how the living owner of an instance learns that a heartbeat of it
 // was refused here.
-func (r *Registry) SetForwardRefused(forward func(ctx context.Context, owner string, key federation.Key) error) {
+func (r *Registry) SetForwardRejected(forward func(ctx context.Context, owner string, key federation.Key) error) {
 	r.forwardRefused.Store(&forward)
 }
 

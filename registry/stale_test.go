@@ -49,15 +49,15 @@ func (n *node) silence(effect string, ok func() bool, ids ...string) {
 // expired reports whether the node has told that an instance was removed.
 func (n *node) expired(id string) bool { return len(n.events.of(id, EventExpired)) == 1 }
 
-// TestRefusedHeartbeatsKeepAnInstance wherever they come, and do nothing else.
-func TestRefusedHeartbeatsKeepAnInstance(t *testing.T) {
+// TestRejectedHeartbeatsKeepAnInstance wherever they come, and do nothing else.
+func TestRejectedHeartbeatsKeepAnInstance(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
 	r := newRig(t)
 	a, b := r.start("a", "az1", "east"), r.start("b", "az2", "east")
 	forwarded := make(chan bool, 1)
-	b.SetForwardRefused(func(_ context.Context, owner string, k federation.Key) error {
-		forwarded <- owner == "a" && a.RefusedHeartbeatFromPeer(k)
+	b.SetForwardRejected(func(_ context.Context, owner string, k federation.Key) error {
+		forwarded <- owner == "a" && a.RejectedHeartbeatFromPeer(k)
 		return nil
 	})
 	a.putAll("heard", "here", "there", "silent", "failed")
@@ -65,9 +65,9 @@ func TestRefusedHeartbeatsKeepAnInstance(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.agree(a, b)
-	a.RefusedHeartbeat(key("here"))
-	a.RefusedHeartbeat(key("failed"))
-	b.RefusedHeartbeat(key("there"))
+	a.RejectedHeartbeat(key("here"))
+	a.RejectedHeartbeat(key("failed"))
+	b.RejectedHeartbeat(key("there"))
 	if !<-forwarded {
 		t.Error("the owner was not told")
 	}
@@ -89,8 +89,8 @@ func TestRefusedHeartbeatsKeepAnInstance(t *testing.T) {
 			t.Errorf("%s counts %d stale instances", n.self, s.Stale)
 		}
 	}
-	a.RefusedHeartbeat(key("silent"))
-	a.RefusedHeartbeat(key("there"))
+	a.RejectedHeartbeat(key("silent"))
+	a.RejectedHeartbeat(key("there"))
 	if err := a.Heartbeat(ctx, key("here")); err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +144,7 @@ func TestStaleInstanceIsAdopted(t *testing.T) {
 	a, b := r.start("a", "az1", "east"), r.start("b", "az1", "east")
 	b.putAll("heard", "silent")
 	a.putAll("u1")
-	a.RefusedHeartbeat(key("u1"))
+	a.RejectedHeartbeat(key("u1"))
 	a.silence("stale", b.isStale("u1"), "u1")
 	r.bury(a)
 	eventually(t, "adopted", b.ownedBy("u1", "b"))

@@ -375,9 +375,9 @@ func FuzzRegistration(f *testing.F) {
 	})
 }
 
-// TestRefusedHeartbeatsAreNoted: an instance whose token or registration is not accepted is not
+// TestRejectedHeartbeatsAreNoted: an instance whose token or registration is not accepted is not
 // silent. A request that is no heartbeat says nothing about it.
-func TestRefusedHeartbeatsAreNoted(t *testing.T) {
+func TestRejectedHeartbeatsAreNoted(t *testing.T) {
 	s := newSecured(t)
 	for name, c := range map[string]struct {
 		method, path, body, token string

@@ -50,9 +50,9 @@ type WriteOptions struct {
 // Heartbeats takes the instances' signs of life, with the errors of Registrar.
 type Heartbeats interface {
 	Heartbeat(ctx context.Context, key federation.Key) error
-	// RefusedHeartbeat notes that a heartbeat came and was refused: the instance is not
+	// RejectedHeartbeat notes that a heartbeat came and was refused: the instance is not
 	// silent. It does not block.
-	RefusedHeartbeat(key federation.Key)
+	RejectedHeartbeat(key federation.Key)
 }
 
 // Status says how this edge is.

@@ -311,7 +311,7 @@ func (m *memory) Heartbeat(_ context.Context, key federation.Key) error {
 	return nil
 }
 
-func (m *memory) RefusedHeartbeat(key federation.Key) {
+func (m *memory) RejectedHeartbeat(key federation.Key) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.refused = append(m.refused, key)
