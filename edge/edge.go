@@ -420,7 +420,7 @@ func (e *Edge) newRegistry(lives []uint64, reg prometheus.Registerer) error {
 	}
 	e.opened.push("etcd client", client.Close)
 	e.registry, err = registry.New(registry.Options{
-		Client: client, Prefix: c.Prefix, Self: e.self, Lives: lives, Clock: e.clock,
+		Client: client, Prefix: c.Prefix, Self: e.self, PreviousIncarnations: lives, Clock: e.clock,
 		Sink: e.catalog, Edges: &e.addresses, Log: e.log, Registerer: reg,
 		Changes: slog.New(e.logLimit.out), // who changed what is never left out
 		Probe: func(ctx context.Context, i *federation.Instance) bool {

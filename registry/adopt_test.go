@@ -237,7 +237,7 @@ func TestDuplicateEdgeIsRefused(t *testing.T) {
 	r := newRig(t)
 	first := r.start("a", "az1", "east")
 	first.put(instance("u1", "az1"))
-	second := r.node("a", "az2", "east", func(o *Options) { o.Lives = []uint64{o.Self.Incarnation - 1e6} })
+	second := r.node("a", "az2", "east", func(o *Options) { o.PreviousIncarnations = []uint64{o.Self.Incarnation - 1e6} })
 	second.run()
 	renew := time.NewTicker(2500 * time.Millisecond) // more often than an edge does, so that it takes less time
 	defer renew.Stop()
@@ -292,7 +292,7 @@ func TestRestartedEdgeReplacesTheLeaseOfItsEarlierLife(t *testing.T) {
 	r.agree(b)
 	a.kill()
 	life := a.opts.Self.Incarnation
-	again := r.start("a", "az1", "east", func(o *Options) { o.Lives = []uint64{life - 1, life} })
+	again := r.start("a", "az1", "east", func(o *Options) { o.PreviousIncarnations = []uint64{life - 1, life} })
 	if s := again.Status(); s.Owned != 1 {
 		t.Errorf("status %+v", s)
 	}

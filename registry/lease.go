@@ -153,7 +153,7 @@ func (r *Registry) tryClaim(ctx context.Context, name, value string, lease clien
 		return errClaimed // gone between the two: try again
 	}
 	held, err := decodeEdge(r.self, kvs[0].Value)
-	ours := held.Incarnation == r.opts.Self.Incarnation || slices.Contains(r.opts.Lives, held.Incarnation)
+	ours := held.Incarnation == r.opts.Self.Incarnation || slices.Contains(r.opts.PreviousIncarnations, held.Incarnation)
 	if err != nil || ours || kvs[0].Lease == 0 {
 		// Our own from before an outage or a restart, or a value that no edge
 		// can live by.

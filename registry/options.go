@@ -49,13 +49,13 @@ type Options struct {
 	Prefix string
 	// Self is this edge: id, locality, incarnation and addresses.
 	Self federation.Edge
-	// Lives are incarnations of earlier processes of this edge that are known
+	// PreviousIncarnations are incarnations of earlier processes of this edge that are known
 	// to have ended: their lease is replaced at once, not waited for.
-	Lives []uint64
-	Clock *federation.Clock
-	Sink  Sink
-	Edges EdgeSink // optional
-	Log   *slog.Logger
+	PreviousIncarnations []uint64
+	Clock                *federation.Clock
+	Sink                 Sink
+	Edges                EdgeSink // optional
+	Log                  *slog.Logger
 	// Changes gets a line for each change that somebody has asked for, with who that was; nil:
 	// none. It outlasts the audit entries in etcd.
 	Changes *slog.Logger

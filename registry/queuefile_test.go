@@ -31,7 +31,7 @@ func copied(t *testing.T, path string) string {
 
 // again is for the next process of an edge.
 func again(n *node) func(*Options) {
-	return func(o *Options) { o.Lives = []uint64{n.opts.Self.Incarnation} }
+	return func(o *Options) { o.PreviousIncarnations = []uint64{n.opts.Self.Incarnation} }
 }
 
 func TestQueueOutlivesItsEdge(t *testing.T) {
