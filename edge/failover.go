@@ -14,7 +14,7 @@ import (
 
 	"github.com/grayfed/grayfed/failover"
 	"github.com/grayfed/grayfed/failover/consul"
-	"github.com/grayfed/grayfed/failover/dns"
+	"github.com/grayfed/grayfed/failover/dnsserver"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/gossip"
 )
@@ -27,7 +27,7 @@ type dnsFailover struct {
 	options   failover.Options
 	entry     failover.Entry    // this edge's, with its full weight
 	publisher *consul.Publisher // nil: no Consul
-	server    *dns.Server       // nil: no DNS
+	server    *dnsserver.Server // nil: no DNS
 
 	view    atomic.Pointer[consul.View] // the last that a leader confirmed
 	news    chan struct{}               // 1-buffered: gossip or Consul know something new
@@ -148,7 +148,7 @@ func (f *dnsFailover) newServer(ctx context.Context, reg prometheus.Registerer) 
 		return nil
 	}
 	var err error
-	f.server, err = dns.New(ctx, dns.Options{
+	f.server, err = dnsserver.New(ctx, dnsserver.Options{
 		Address: c.Address, Domain: c.Domain, TTL: c.TTL, Nameservers: c.Nameservers,
 		HTTPS: f.edge.process.Listen.TLS != nil, Log: f.edge.log, Registerer: reg,
 		OnPanic: f.edge.panics.of("dns_server"),

@@ -52,7 +52,7 @@ var mayImport = map[string][]string{
 	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "github.com/hashicorp/consul/api"},
-	"failover/dns":        {"failover", "federation", "federation/clients", "federation/guard", "github.com/miekg/dns", "golang.org/x/net/ipv4", "golang.org/x/net/ipv6"},
+	"failover/dnsserver":  {"failover", "federation", "federation/clients", "federation/guard", "github.com/miekg/dns", "golang.org/x/net/ipv4", "golang.org/x/net/ipv6"},
 	"chaos":               {"federation/guard", "edge/api", "chaos/*", "chaos/lab/freeport", "go.yaml.in/yaml/v3", "golang.org/x/net/dns/dnsmessage"},
 	"chaos/fault":         {"federation/guard", "edge/api", "federation"},
 	"chaos/report":        {},

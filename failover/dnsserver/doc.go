@@ -1,4 +1,4 @@
-// Package dns answers where the federation's clients find an edge: A and AAAA
+// Package dnsserver answers where the federation's clients find an edge: A and AAAA
 // of gateway.<domain>, one edge an answer, picked by weight, and SRV of
 // _http._tcp.gateway.<domain> with all of them. Consul's own A answers ignore
 // weights, and a resolver between it and the client would not know that an
@@ -84,4 +84,4 @@
 // as many as come. The loop here is about twice as fast as a responder on that
 // server with a fixed answer (BenchmarkAgainstBare), and a flood has nothing to
 // fill.
-package dns
+package dnsserver
