@@ -93,17 +93,17 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	}
 	for k := range kinds {
 		for c := codeNone + 1; c < numCodes; c++ {
-			counter("grayfed_dns_queries_total", "DNS queries answered, by type and code.",
+			counter("grayfed_dns_server_queries_total", "DNS queries answered, by type and code.",
 				prometheus.Labels{"type": kindLabels[k], "code": codes[c].label}, &m.queries[k][c])
 		}
 	}
 	for d := dropNone + 1; d < drops; d++ {
-		counter("grayfed_dns_drops_total", "DNS messages and connections that got no answer, by reason.",
+		counter("grayfed_dns_server_drops_total", "DNS messages and connections that got no answer, by reason.",
 			prometheus.Labels{"reason": dropLabels[d]}, &m.drops[d])
 	}
-	counter("grayfed_dns_truncated_total", "DNS answers by UDP that did not fit.", nil, &m.truncated)
-	gauge("grayfed_dns_entries", "Edges that DNS answers with.", &m.entries)
-	gauge("grayfed_dns_connections", "Open connections of DNS clients.", &m.open)
+	counter("grayfed_dns_server_truncated_total", "DNS answers by UDP that did not fit.", nil, &m.truncated)
+	gauge("grayfed_dns_server_entries", "Edges that DNS answers with.", &m.entries)
+	gauge("grayfed_dns_server_connections", "Open connections of DNS clients.", &m.open)
 	for _, c := range collectors {
 		if err := reg.Register(c); err != nil {
 			return nil, err

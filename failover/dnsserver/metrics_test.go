@@ -53,7 +53,7 @@ func TestMetrics(t *testing.T) {
 	}
 	for _, f := range families {
 		for _, m := range f.Metric {
-			name := strings.TrimPrefix(f.GetName(), "grayfed_dns_")
+			name := strings.TrimPrefix(f.GetName(), "grayfed_dns_server_")
 			for _, l := range m.Label {
 				name += " " + l.GetValue()
 			}
