@@ -21,7 +21,7 @@ func TestSignsAreAboutZones(t *testing.T) {
 		{api.Event{Type: api.EventEdge, Edge: "az1-edge", Status: "alive"}, "", "az1"},
 		{api.Event{Type: api.EventEdge, Edge: "az9-edge", Status: "dead"}, "gossip", "dc-az9"},
 		{api.Event{Type: api.EventEdge, Edge: "stranger", Status: "dead"}, "gossip", ""},
-		{api.Event{Type: api.EventFailover, Edge: "az1-edge", Zone: "dc-az1", Status: "out"}, "failover", "az1"},
+		{api.Event{Type: api.EventFailover, Edge: "az1-edge", Zone: "dc-az1", Status: "out_of_service"}, "failover", "az1"},
 		{api.Event{Type: api.EventZoneDemoted, Zone: "dc-az1"}, "requests", "az1"},
 		{api.Event{Type: api.EventZoneRestored, Zone: "dc-az1"}, "", "az1"},
 		{api.Event{Type: api.EventInstanceEjected, Service: "users", Instance: "i2"}, "health", "az2"},

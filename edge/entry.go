@@ -86,7 +86,7 @@ func (f *dnsFailover) reported(d failover.Decision) failover.Sighting {
 // one, as other edges have it then: all answer the same.
 func (f *dnsFailover) weighted(d failover.Decision) failover.Entry {
 	entry := f.entry
-	if d.In {
+	if d.InService {
 		entry.Weight = d.Weight
 	}
 	return entry
@@ -94,7 +94,7 @@ func (f *dnsFailover) weighted(d failover.Decision) failover.Entry {
 
 // share is the weight that this edge's entry is to have now, 0 while it is out.
 func (f *dnsFailover) share() int {
-	if d := f.picture().decision; d.In {
+	if d := f.picture().decision; d.InService {
 		return d.Weight
 	}
 	return 0

@@ -19,12 +19,12 @@ func (e *Edge) deniedEndpoint(i *federation.Instance, reason string) {
 
 // failoverEvent tells what this edge has decided of its entry in DNS.
 func (e *Edge) failoverEvent(d failover.Decision) {
-	told := api.Event{Type: api.EventFailover, Time: e.now().UTC(), Edge: e.self.ID, Zone: e.self.Zone, Status: "out", Detail: d.Reason}
-	if d.In {
-		told.Status, told.Detail = "in", fmt.Sprintf("weight %d: %s", d.Weight, d.Reason)
+	told := api.Event{Type: api.EventFailover, Time: e.now().UTC(), Edge: e.self.ID, Zone: e.self.Zone, Status: "out_of_service", Detail: d.Reason}
+	if d.InService {
+		told.Status, told.Detail = "in_service", fmt.Sprintf("weight %d: %s", d.Weight, d.Reason)
 	}
 	level := slog.LevelInfo
-	if d.In && e.failover.options.Role == failover.Standby {
+	if d.InService && e.failover.options.Role == failover.Standby {
 		level = slog.LevelWarn // no primary serves
 	}
 	e.log.Log(context.Background(), level, "edge decided on its entry in DNS", "edge", e.self.ID, "status", told.Status, "weight", d.Weight, "reason", d.Reason)

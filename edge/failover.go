@@ -227,7 +227,7 @@ func (f *dnsFailover) run(ctx context.Context) error {
 			}
 			f.decide()
 		case <-f.news:
-			if f.options.Role == failover.Standby && !f.picture().decision.In {
+			if f.options.Role == failover.Standby && !f.picture().decision.InService {
 				f.decide() // the last primary may have died
 			} else {
 				f.observe()
@@ -306,11 +306,11 @@ func (f *dnsFailover) decide() {
 	next.capacity, next.healthy, next.overloaded = capacity, healthy, observation.Overloaded
 	before := next.decision
 	f.state, next.decision = failover.Next(&f.options, f.state, &observation)
-	turned := next.decision.In != before.In
+	turned := next.decision.InService != before.InService
 	if turned {
 		next.turns++
 	}
-	if turned && !next.decision.In {
+	if turned && !next.decision.InService {
 		f.outSince = now
 	}
 	if turned || next.since.IsZero() {
@@ -322,7 +322,7 @@ func (f *dnsFailover) decide() {
 		f.armed.update(e.log, next.decision.NotArmed, now)
 	}
 	f.answer(next)
-	reweighed := next.decision.In && next.decision.Weight != before.Weight
+	reweighed := next.decision.InService && next.decision.Weight != before.Weight
 	if reweighed || next.decision.State != before.State {
 		wake(e.announceNow)
 	}
@@ -357,7 +357,7 @@ func (f *dnsFailover) answer(p picture) {
 // edge nor, as a leader has said since this edge went out, by Consul. Without a leader
 // there is nobody who could be told.
 func (f *dnsFailover) isOut() bool {
-	if f.picture().decision.In {
+	if f.picture().decision.InService {
 		return false
 	}
 	if f.publisher == nil {

@@ -100,7 +100,7 @@ func TestFailoverByConsul(t *testing.T) {
 	eventually(t, "one primary is enough", three.answers(map[string]int{"203.0.113.1": 50}))
 	eventually(t, "the standby is out beside a primary", func() error {
 		status, err := three.api.Failover(t.Context())
-		if err == nil && status.Decision.In {
+		if err == nil && status.Decision.InService {
 			err = fmt.Errorf("it says %s", toJSON(status))
 		}
 		return err
@@ -110,7 +110,7 @@ func TestFailoverByConsul(t *testing.T) {
 	eventually(t, "in Consul too", isInConsul(t, cluster, "az3-edge", 50))
 	eventually(t, "it says so", func() error {
 		status, err := three.api.Failover(t.Context())
-		if err == nil && (!status.Decision.In || status.Decision.Since.IsZero() || status.Role != "standby" || status.Entries[2].SharePercent != 100) {
+		if err == nil && (!status.Decision.InService || status.Decision.Since.IsZero() || status.Role != "standby" || status.Entries[2].SharePercent != 100) {
 			err = fmt.Errorf("it says %s", toJSON(status))
 		}
 		return err
@@ -261,7 +261,7 @@ func TestEdgesThatAreOutCountAlike(t *testing.T) {
 		want     map[string]int
 	}{
 		{failover.Decision{State: federation.EntryWaiting, Weight: 5}, map[string]int{"az1-edge": 50, "az2-edge": 50}},
-		{failover.Decision{In: true, State: federation.EntryInService, Weight: 5}, map[string]int{"az1-edge": 5}},
+		{failover.Decision{InService: true, State: federation.EntryInService, Weight: 5}, map[string]int{"az1-edge": 5}},
 	} {
 		e.failover.answer(picture{decision: c.decision})
 		got := make(map[string]int)

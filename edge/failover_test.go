@@ -154,7 +154,7 @@ func TestFailoverWithoutConsul(t *testing.T) {
 	two.signal(syscall.SIGCONT)
 	eventually(t, "it has gone out and in", func() error {
 		status, err := two.api.Failover(t.Context())
-		if err == nil && (!status.Decision.In || !status.Decision.Since.After(frozen)) {
+		if err == nil && (!status.Decision.InService || !status.Decision.Since.After(frozen)) {
 			err = fmt.Errorf("it says %s", toJSON(status.Decision))
 		}
 		return err
@@ -178,7 +178,7 @@ func TestFailoverWithoutConsul(t *testing.T) {
 		return err
 	})
 	eventually(t, "the killed primary is answered, as it may only be cut off from here", three.answers(map[string]int{"203.0.113.2": 25}))
-	if status, err := three.api.Failover(t.Context()); err != nil || status.Decision.In {
+	if status, err := three.api.Failover(t.Context()); err != nil || status.Decision.InService {
 		t.Errorf("the standby is in: %s, %v", toJSON(status), err)
 	}
 }
@@ -223,8 +223,8 @@ func TestWeightFollowsCapacity(t *testing.T) {
 	one.instance("a", "v1")
 	b := one.instance("b", "v1")
 	eventually(t, "the capacity is seen", func() error {
-		if p := one.edge.failover.picture(); !p.decision.In || p.healthy != oneService {
-			return fmt.Errorf("in %t with %d of %d", p.decision.In, p.healthy, p.capacity)
+		if p := one.edge.failover.picture(); !p.decision.InService || p.healthy != oneService {
+			return fmt.Errorf("in %t with %d of %d", p.decision.InService, p.healthy, p.capacity)
 		}
 		return nil
 	})
@@ -246,10 +246,10 @@ func TestWeightFollowsCapacity(t *testing.T) {
 	one.instance("c", "v1")
 	eventually(t, "it is back", two.answers(map[string]int{"203.0.113.1": 35, "203.0.113.2": 50}))
 	one.told(place, "the edge went out", func(e api.Event) bool {
-		return e.Type == api.EventFailover && e.Edge == "az1-edge" && e.Status == "out"
+		return e.Type == api.EventFailover && e.Edge == "az1-edge" && e.Status == "out_of_service"
 	})
 	one.told(place, "the edge went in", func(e api.Event) bool {
-		return e.Type == api.EventFailover && e.Status == "in" && strings.Contains(e.Detail, "weight 35")
+		return e.Type == api.EventFailover && e.Status == "in_service" && strings.Contains(e.Detail, "weight 35")
 	})
 }
 
@@ -286,7 +286,7 @@ func (r *running) told(place, what string, is func(api.Event) bool) {
 func isIn(t testing.TB, edge *api.Client) func() error {
 	return func() error {
 		status, err := edge.Failover(t.Context())
-		if err == nil && (status.Decision == nil || !status.Decision.In) {
+		if err == nil && (status.Decision == nil || !status.Decision.InService) {
 			err = fmt.Errorf("it says %s", toJSON(status.Decision))
 		}
 		return err

@@ -37,7 +37,7 @@ func (s failoverStatus) Failover() api.Failover {
 		return told // before the first heartbeat
 	}
 	told.Decision = &api.FailoverDecision{
-		In: p.decision.In, Weight: p.decision.Weight, Reason: p.decision.Reason, Since: p.since.UTC(),
+		InService: p.decision.InService, Weight: p.decision.Weight, Reason: p.decision.Reason, Since: p.since.UTC(),
 		NotArmed: p.decision.NotArmed,
 	}
 	shares := sharePercents(p.shares)

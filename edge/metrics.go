@@ -54,7 +54,7 @@ func newMetrics(reg prometheus.Registerer, e *Edge) (*metrics, error) {
 			acceptFailed: desc("listener_failures_total", "Accept calls that failed.", "listener"),
 			overLimit:    desc("listener_refused_total", "Connections closed because the limit was reached.", "listener"),
 
-			failoverIn:     desc("failover_in", "1 while clients are sent to this edge by DNS."),
+			failoverIn:     desc("failover_in_service", "1 while clients are sent to this edge by DNS."),
 			failoverWeight: desc("failover_weight", "Weight of this edge's entry in DNS while it is in."),
 			armed:          desc("failover_standby_armed", "1 while this standby is in service, or would be if all primaries died now. Primaries do not have it."),
 			turns:          desc("failover_transitions_total", "Times that this edge's entry in DNS went in or out."),
@@ -127,7 +127,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	if f := e.failover; f != nil {
 		p := f.picture()
-		gauge(d.failoverIn, truth(p.decision.In))
+		gauge(d.failoverIn, truth(p.decision.InService))
 		gauge(d.failoverWeight, float64(p.decision.Weight))
 		if f.options.Role == failover.Standby && f.shown.Load() != nil {
 			gauge(d.armed, truth(p.decision.NotArmed == ""))

@@ -81,7 +81,7 @@ func TestLeapingClock(t *testing.T) {
 			return nil
 		})
 	}
-	if p := e.edge.failover.picture(); !p.decision.In || p.turns != 1 {
-		t.Errorf("in %t after %d turns", p.decision.In, p.turns)
+	if p := e.edge.failover.picture(); !p.decision.InService || p.turns != 1 {
+		t.Errorf("in %t after %d turns", p.decision.InService, p.turns)
 	}
 }

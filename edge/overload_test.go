@@ -66,7 +66,7 @@ func TestOverloadedEdge(t *testing.T) {
 				return err
 			}
 			d := status.Decision
-			if d == nil || !d.In || strings.HasPrefix(d.Reason, "overloaded") != overloaded || overloaded && d.Weight == 50 {
+			if d == nil || !d.InService || strings.HasPrefix(d.Reason, "overloaded") != overloaded || overloaded && d.Weight == 50 {
 				return fmt.Errorf("it says %s", toJSON(d))
 			}
 			return nil

@@ -50,7 +50,7 @@ func TestStandbyStartsDuringTheLoss(t *testing.T) {
 		}
 		return nil
 	})
-	if status, err := three.api.Failover(t.Context()); err != nil || status.Decision.In {
+	if status, err := three.api.Failover(t.Context()); err != nil || status.Decision.InService {
 		t.Errorf("the standby is in beside a primary: %s, %v", toJSON(status), err)
 	}
 	three.stop()

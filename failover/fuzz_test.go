@@ -103,19 +103,19 @@ func FuzzNext(f *testing.F) {
 				t.Fatalf("weight %d of %d", d.Weight, o.Weight)
 			case d.Reason == "":
 				t.Fatal("no reason")
-			case d.In && !obs.Ready:
+			case d.InService && !obs.Ready:
 				t.Fatal("in and not ready")
-			case d.In && !in && obs.At.Sub(changed) < o.Hold && (o.Role == failover.Primary || changed != epoch):
+			case d.InService && !in && obs.At.Sub(changed) < o.Hold && (o.Role == failover.Primary || changed != epoch):
 				t.Fatalf("in again %s after", obs.At.Sub(changed))
-			case o.Role == failover.Standby && d.In && !in && (row < 2 || wavers && row < 4):
+			case o.Role == failover.Standby && d.InService && !in && (row < 2 || wavers && row < 4):
 				t.Fatalf("a standby in after %d observations; wavers: %t", row, wavers)
-			case o.Role == failover.Standby && !d.In && in && obs.Ready && (!obs.Leader || obs.At.Sub(changed) < o.Hold):
+			case o.Role == failover.Standby && !d.InService && in && obs.Ready && (!obs.Leader || obs.At.Sub(changed) < o.Hold):
 				t.Fatal("a standby out before hold, or without a leader")
 			}
-			if d.In != in && d.In == (o.Role == failover.Standby) {
+			if d.InService != in && d.InService == (o.Role == failover.Standby) {
 				changed = obs.At
 			}
-			in = d.In
+			in = d.InService
 		}
 	})
 }

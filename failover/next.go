@@ -31,10 +31,10 @@ type Observation struct {
 
 // Decision is what this edge's entry is to be.
 type Decision struct {
-	In     bool                  // clients are sent to it
-	State  federation.EntryState // the same, with more detail for the other edges
-	Weight int                   // 1 to MaxWeight; while it is out, what it comes in with
-	Reason string                // constant text, for people
+	InService bool                  // clients are sent to it
+	State     federation.EntryState // the same, with more detail for the other edges
+	Weight    int                   // 1 to MaxWeight; while it is out, what it comes in with
+	Reason    string                // constant text, for people
 	// NotArmed says why a standby that is out could not go in if all primaries died
 	// now. It is empty when it could, and for a primary.
 	NotArmed string
@@ -139,7 +139,7 @@ func Next(o *Options, s State, obs *Observation) (State, Decision) {
 	seen.Ready = obs.Ready && !obs.Draining && !obs.Maintenance
 	s, d := decide(o, &seen)
 	switch {
-	case d.In:
+	case d.InService:
 		d.State = federation.EntryInService
 	case obs.Draining:
 		d.State = federation.EntryLeaving

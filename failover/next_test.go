@@ -57,7 +57,7 @@ func (s *scene) play(t *testing.T, script string) {
 			var d failover.Decision
 			s.state, d = failover.Next(&s.opts, s.state, &s.obs)
 			got := fmt.Sprintf("out %d", d.Weight)
-			if d.In {
+			if d.InService {
 				got = fmt.Sprintf("in %d", d.Weight)
 			}
 			if got != want {
@@ -355,7 +355,7 @@ func TestNextChangesNothingItIsGiven(t *testing.T) {
 	s.obs.At = s.obs.At.Add(s.opts.Heartbeat)
 	first, d1 := failover.Next(&s.opts, s.state, &s.obs)
 	second, d2 := failover.Next(&s.opts, before, &s.obs)
-	if first != second || d1 != d2 || !d1.In {
+	if first != second || d1 != d2 || !d1.InService {
 		t.Errorf("the same arguments, %+v and %+v", d1, d2)
 	}
 	for i := range others {

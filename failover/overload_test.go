@@ -72,7 +72,7 @@ func TestOverloadedZone(t *testing.T) {
 				if now == weight {
 					return
 				}
-				if !zone.decision.In || now < weight*6/10 || w.at.Sub(changed) < zone.opts.StepEvery || now == zone.opts.Weight {
+				if !zone.decision.InService || now < weight*6/10 || w.at.Sub(changed) < zone.opts.StepEvery || now == zone.opts.Weight {
 					t.Fatalf("weight %d %s after %d: %+v", now, w.at.Sub(changed), weight, zone.decision)
 				}
 				if now < weight {
@@ -114,7 +114,7 @@ func TestAllZonesOverloaded(t *testing.T) {
 	w := newLoadedZones(5*time.Second, 0.5, 0.6, 0.4)
 	w.run(30*time.Minute, 3, func() {
 		for _, z := range w.zones {
-			if !z.decision.In || z.load < 0.5 || z.load > 1.6 {
+			if !z.decision.InService || z.load < 0.5 || z.load > 1.6 {
 				t.Fatalf("after %s zone %s has a load of %.2f: %+v", w.at.Sub(epoch), z.opts.Zone, z.load, z.decision)
 			}
 		}

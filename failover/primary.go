@@ -36,7 +36,7 @@ func (s State) primary(o *Options, obs *Observation) (State, Decision) {
 	case s.weight < o.Weight:
 		reason = reasonReduced
 	}
-	return s, Decision{In: s.in, Weight: s.weight, Reason: reason}
+	return s, Decision{InService: s.in, Weight: s.weight, Reason: reason}
 }
 
 func (s *State) goOut() {

@@ -123,7 +123,7 @@ func (e *edge) observe(w *world) (leader bool) {
 	for other := range edges {
 		h := &all[other]
 		*h = failover.Heard{Entry: w.entries[other], Target: target(other), Incarnation: w.edges[other].lives, OneWay: e.hears(other, w.now)}
-		if e.said[other].In {
+		if e.said[other].InService {
 			h.Weight = e.said[other].Weight
 		}
 		if g := &e.gossip[other]; g.known && e.said[other].life == h.Incarnation {
@@ -143,7 +143,7 @@ func (e *edge) beat(w *world) {
 		Capacity: 100, Healthy: 100 - w.gone[e.id], Leader: leader, Others: e.sightings,
 	})
 	own := w.entries[e.id]
-	if e.decision.In {
+	if e.decision.InService {
 		own.Weight = e.decision.Weight
 	}
 	e.sightings = append(e.sightings, failover.Own(own, e.decision.State))

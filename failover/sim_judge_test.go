@@ -97,7 +97,7 @@ func newJudge(w *world, p *plan) *judge {
 		j.oneWay[p] = path{need: 1, open: true}
 	}
 	for id := range w.edges {
-		if w.edges[id].decision.In {
+		if w.edges[id].decision.InService {
 			j.in |= setOf(id)
 		}
 	}
@@ -134,12 +134,12 @@ func (j *judge) beat(w *world, e *edge) {
 	if len(e.answer) == 0 {
 		j.fail(w, empty, "%s", names[e.id])
 	}
-	if e.id == az3 && e.decision.In && !j.in.has(az3) {
+	if e.id == az3 && e.decision.InService && !j.in.has(az3) {
 		j.activated(w)
 	}
 	// A leader may take 2.5 s to find a dead standby, and is believed for 3 s.
 	// A standby that is out and cannot tell the leader is in for the others.
-	if w.responding.has(az3) && w.edges[az3].decision.In || w.consul.leads() && w.consul.entries[az3].State == federation.EntryInService {
+	if w.responding.has(az3) && w.edges[az3].decision.InService || w.consul.leads() && w.consul.entries[az3].State == federation.EntryInService {
 		j.lastIn = w.now
 	}
 	if e.answers(az3) > 0 && w.now-j.lastIn > 24 {
@@ -148,11 +148,11 @@ func (j *judge) beat(w *world, e *edge) {
 	for p := range j.dead {
 		j.healthy(w, e, p)
 		other := &w.edges[1-p]
-		if j.dead[p] > stale+2 && w.edgeDown.has(p) && other.decision.In && w.now-e.started > 2*neverHeard && e.answers(p) > 0 {
+		if j.dead[p] > stale+2 && w.edgeDown.has(p) && other.decision.InService && w.now-e.started > 2*neverHeard && e.answers(p) > 0 {
 			j.fail(w, lingering, "%s by %s", names[p], names[e.id])
 		}
 	}
-	if j.lost > slowest+2 && w.edgeDown.has(az1) && w.edgeDown.has(az2) && e.id == az3 && e.decision.In && (len(e.answer) != 1 || e.answers(az3) == 0) {
+	if j.lost > slowest+2 && w.edgeDown.has(az1) && w.edgeDown.has(az2) && e.id == az3 && e.decision.InService && (len(e.answer) != 1 || e.answers(az3) == 0) {
 		j.fail(w, lingering, "a primary beside the standby")
 	}
 }
@@ -190,7 +190,7 @@ func (j *judge) activated(w *world) {
 	unknowable, heard := false, false
 	for p := range j.paths {
 		e := &w.edges[p]
-		if !w.responding.has(p) || !e.ready(w.now, &w.condition) || !e.decision.In || w.gone[p] == 100 || !w.trip[clients].has(p) ||
+		if !w.responding.has(p) || !e.ready(w.now, &w.condition) || !e.decision.InService || w.gone[p] == 100 || !w.trip[clients].has(p) ||
 			!j.in.has(p) || w.now-j.inSince[p] <= rounds {
 			continue
 		}
@@ -220,7 +220,7 @@ func (j *judge) tick(w *world) {
 		e := &w.edges[id]
 		// Others call it out when it is dead or was frozen for long.
 		living := e.up && w.now-j.lastBeat[id] <= 12
-		in := living && e.decision.In
+		in := living && e.decision.InService
 		if id == az3 && !living {
 			j.entered = never
 		}
@@ -270,7 +270,7 @@ func (j *judge) wait(w *world) {
 	for p := range j.dead {
 		count(&j.dead[p], well && w.edgeDown.has(p) && !w.edgeDown.has(1-p))
 	}
-	if j.lost > slowest+2*rounds && !standby.decision.In && w.now-j.entered > hold+2 {
+	if j.lost > slowest+2*rounds && !standby.decision.InService && w.now-j.entered > hold+2 {
 		j.fail(w, late, "both primaries dead for %s; sightings %+v", time.Duration(j.lost)*tick, standby.sightings)
 	}
 }
@@ -284,7 +284,7 @@ func (j *judge) end(w *world) {
 	for id := range w.edges {
 		e := &w.edges[id]
 		same := slices.EqualFunc(e.answer, want, func(a, b failover.Share) bool { return a.Edge == b.Edge && a.Weight == b.Weight })
-		if !same || e.decision.In == (id == az3) {
+		if !same || e.decision.InService == (id == az3) {
 			j.fail(w, unmended, "%s answers %+v, decision %+v", names[id], e.answer, e.decision)
 		}
 	}

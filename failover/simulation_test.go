@@ -250,7 +250,7 @@ func TestSimulationFinds(t *testing.T) {
 	twice := sound()
 	twice.next = func(o *failover.Options, s failover.State, obs *failover.Observation) (failover.State, failover.Decision) {
 		s, d := failover.Next(o, s, obs)
-		if o.Role == failover.Standby && !d.In {
+		if o.Role == failover.Standby && !d.InService {
 			later := *obs
 			later.At = obs.At.Add(o.Heartbeat)
 			return failover.Next(o, s, &later)

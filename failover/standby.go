@@ -29,7 +29,7 @@ func (s State) standby(o *Options, obs *Observation) (State, Decision) {
 		}
 	}
 	s.weigh(o, usable(obs), 1)
-	d := Decision{In: s.in, Weight: s.weight, Reason: reasonStandIn}
+	d := Decision{InService: s.in, Weight: s.weight, Reason: reasonStandIn}
 	if !s.in {
 		d.Reason, d.NotArmed = reasonStanding, notArmed(obs)
 	}

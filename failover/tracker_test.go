@@ -283,7 +283,7 @@ func TestStandbyDuringMaintenance(t *testing.T) {
 		s.beat(1)
 		state, d = failover.Next(&s.opts, state, &failover.Observation{At: s.now, Ready: true, Leader: true, Others: s.tracker.Sightings()})
 	}
-	if !d.In {
+	if !d.InService {
 		t.Errorf("the standby is out: %+v; sightings %+v", d, s.tracker.Sightings())
 	}
 }

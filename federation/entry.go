@@ -31,7 +31,7 @@ const (
 	EntryLeaving              // it drains or has stopped
 )
 
-var entryStates = [...]string{"unknown", "in-service", "waiting", "not-ready", "leaving"}
+var entryStates = [...]string{"unknown", "in_service", "waiting", "not_ready", "leaving"}
 
 // String returns the name that the API and Consul use.
 func (s EntryState) String() string {

@@ -43,12 +43,12 @@ func failoverTable(f *api.Failover, out io.Writer) error {
 		return err
 	}
 	d, where := f.Decision, "out of service"
-	if d.In {
+	if d.InService {
 		where = "in service with weight " + strconv.Itoa(d.Weight)
 	}
 	lines := []string{fmt.Sprintf("\n* answered; it is %s since %s: %s", where, d.Since.UTC().Format(time.RFC3339), d.Reason)}
 	switch {
-	case f.Role != "standby" || d.In:
+	case f.Role != "standby" || d.InService:
 	case d.NotArmed == "":
 		lines = append(lines, "standby: armed, goes into service when all primaries are dead")
 	default:
@@ -86,7 +86,7 @@ func failoverTable(f *api.Failover, out io.Writer) error {
 // finds alive. Consul's check fails as well while an edge is not ready.
 func disagreements(e *api.FailoverEntry) []string {
 	switch {
-	case e.State == "leaving", e.State == "not-ready", e.Consul != "alive" && e.Gossip != "alive" && e.Probe != "alive":
+	case e.State == "leaving", e.State == "not_ready", e.Consul != "alive" && e.Gossip != "alive" && e.Probe != "alive":
 		return nil
 	case e.Consul == "alive" && e.Gossip == "dead" && e.Probe == "dead":
 		return []string{"consul: alone finds " + e.Edge + " alive, which keeps a standby out of service. If that edge is dead, " +

@@ -13,7 +13,7 @@ func standbyFailover(notArmed string) *api.Failover {
 	f := theFailover
 	f.Edge, f.Zone, f.Role = "az3-edge", "az3", "standby"
 	d := *f.Decision
-	d.In, d.Reason, d.NotArmed = false, "standing by", notArmed
+	d.InService, d.Reason, d.NotArmed = false, "standing by", notArmed
 	f.Decision = &d
 	return &f
 }
@@ -49,14 +49,14 @@ func TestFailoverShowsDisagreements(t *testing.T) {
 		state, consul, gossip, probe string
 		want                         []string
 	}{
-		{"in-service", "alive", "alive", "alive", nil},
-		{"in-service", "unknown", "alive", "unknown", nil},
-		{"in-service", "dead", "alive", "alive", []string{"consul: finds az1-edge dead"}},
-		{"in-service", "alive", "dead", "dead", []string{"consul: alone finds az1-edge alive"}},
-		{"in-service", "unknown", "dead", "alive", []string{"gossip: finds az1-edge dead"}},
-		{"in-service", "dead", "alive", "dead", []string{"consul: finds az1-edge dead", "probe: finds az1-edge dead"}},
-		{"not-ready", "dead", "alive", "alive", nil},
-		{"in-service", "dead", "dead", "dead", nil},
+		{"in_service", "alive", "alive", "alive", nil},
+		{"in_service", "unknown", "alive", "unknown", nil},
+		{"in_service", "dead", "alive", "alive", []string{"consul: finds az1-edge dead"}},
+		{"in_service", "alive", "dead", "dead", []string{"consul: alone finds az1-edge alive"}},
+		{"in_service", "unknown", "dead", "alive", []string{"gossip: finds az1-edge dead"}},
+		{"in_service", "dead", "alive", "dead", []string{"consul: finds az1-edge dead", "probe: finds az1-edge dead"}},
+		{"not_ready", "dead", "alive", "alive", nil},
+		{"in_service", "dead", "dead", "dead", nil},
 		{"leaving", "alive", "dead", "alive", nil},
 	} {
 		got := disagreements(&api.FailoverEntry{

@@ -70,7 +70,9 @@ func (s *site) awaitStatus(e *edge, what string, check func(*api.Failover) bool)
 func (s *site) awaitInService(weight int, edges ...*edge) {
 	s.T.Helper()
 	for _, e := range edges {
-		s.awaitStatus(e, "in service", func(f *api.Failover) bool { return f.Decision != nil && f.Decision.In && f.Decision.Weight >= weight })
+		s.awaitStatus(e, "in service", func(f *api.Failover) bool {
+			return f.Decision != nil && f.Decision.InService && f.Decision.Weight >= weight
+		})
 	}
 }
 

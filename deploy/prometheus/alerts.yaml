@@ -31,7 +31,7 @@ groups:
           description: "grayfed get instances says which instances fail, and the access log why each request did. If a release was started recently, stop it."
 
       - alert: GrayfedStandbyInService
-        expr: grayfed_failover_in == 1 and on (job, instance) grayfed_failover_standby_armed
+        expr: grayfed_failover_in_service == 1 and on (job, instance) grayfed_failover_standby_armed
         labels: { severity: critical }
         annotations:
           summary: "Standby {{ $labels.instance }} serves the clients: no primary is in service."
@@ -47,7 +47,7 @@ groups:
 
       - alert: GrayfedReadyButNotInDNS
         expr: |
-          grayfed_failover_in == 0 and on (job, instance) grayfed_edge_ready == 1
+          grayfed_failover_in_service == 0 and on (job, instance) grayfed_edge_ready == 1
             unless on (job, instance) grayfed_failover_standby_armed
         for: 5m
         labels: { severity: warning }

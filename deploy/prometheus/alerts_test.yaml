@@ -12,9 +12,9 @@ tests:
       - { series: 'grayfed_edge_ready{job="grayfed", instance="az1"}', values: 1x240 }
       - { series: 'grayfed_edge_ready{job="grayfed", instance="az2"}', values: 1x98 0x2 _x2 0x2 1x136 }
       - { series: 'grayfed_edge_ready{job="grayfed", instance="az3"}', values: 1x240 }
-      - { series: 'grayfed_failover_in{job="grayfed", instance="az1"}', values: 1x240 }
-      - { series: 'grayfed_failover_in{job="grayfed", instance="az2"}', values: 1x98 0x2 _x2 0x4 1x134 }
-      - { series: 'grayfed_failover_in{job="grayfed", instance="az3"}', values: 0x240 }
+      - { series: 'grayfed_failover_in_service{job="grayfed", instance="az1"}', values: 1x240 }
+      - { series: 'grayfed_failover_in_service{job="grayfed", instance="az2"}', values: 1x98 0x2 _x2 0x4 1x134 }
+      - { series: 'grayfed_failover_in_service{job="grayfed", instance="az3"}', values: 0x240 }
       - { series: 'grayfed_failover_transitions_total{job="grayfed", instance="az2"}', values: 1x98 2x2 _x2 0x4 1x134 }
       - { series: 'grayfed_failover_standby_armed{job="grayfed", instance="az3"}', values: 1x100 0x4 1x136 }
       - { series: 'grayfed_consul_leader{job="grayfed", instance="az1"}', values: 1x100 0x2 1x138 }
@@ -40,9 +40,9 @@ tests:
       - { series: 'up{job="grayfed", instance="az1"}', values: 0x80 }
       - { series: 'grayfed_edge_ready{job="grayfed", instance="az2"}', values: 0x80 }
       - { series: 'grayfed_edge_ready{job="grayfed", instance="az4"}', values: 1x80 }
-      - { series: 'grayfed_failover_in{job="grayfed", instance="az2"}', values: 0x80 }
-      - { series: 'grayfed_failover_in{job="grayfed", instance="az4"}', values: 0x80 }
-      - { series: 'grayfed_failover_in{job="grayfed", instance="az5"}', values: 1x80 }
+      - { series: 'grayfed_failover_in_service{job="grayfed", instance="az2"}', values: 0x80 }
+      - { series: 'grayfed_failover_in_service{job="grayfed", instance="az4"}', values: 0x80 }
+      - { series: 'grayfed_failover_in_service{job="grayfed", instance="az5"}', values: 1x80 }
       - { series: 'grayfed_failover_standby_armed{job="grayfed", instance="az5"}', values: 1x80 }
       - { series: 'grayfed_failover_standby_armed{job="grayfed", instance="az6"}', values: 0x80 }
       - { series: 'grayfed_failover_transitions_total{job="grayfed", instance="az7"}', values: 0+0.2x80 }

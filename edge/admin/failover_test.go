@@ -14,11 +14,11 @@ import (
 
 var failoverState = api.Failover{
 	Edge: "az1-edge", Zone: "az1", Role: "primary",
-	Decision: &api.FailoverDecision{In: true, Weight: 50, Reason: "serving", Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)},
+	Decision: &api.FailoverDecision{InService: true, Weight: 50, Reason: "serving", Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)},
 	Consul:   api.FailoverConsul{Configured: true, Registered: true, Leader: true, ConfirmedMS: 12},
 	DNS:      &api.FailoverDNS{Domain: "example.com", Address: "127.0.0.1:8600", TTLMS: 1000},
 	Entries: []api.FailoverEntry{{
-		Edge: "az1-edge", Zone: "az1", Role: "primary", Addresses: []string{"203.0.113.5"}, Port: 443, Weight: 50, State: "in-service",
+		Edge: "az1-edge", Zone: "az1", Role: "primary", Addresses: []string{"203.0.113.5"}, Port: 443, Weight: 50, State: "in_service",
 		Consul: "alive", Gossip: "alive", Probe: "unknown", SharePercent: 100,
 	}},
 }

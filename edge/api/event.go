@@ -39,7 +39,7 @@ const (
 	EventZoneDemoted  EventType = "zone.demoted"
 	EventZoneRestored EventType = "zone.restored"
 	// EventFailover: this edge has decided anew on its own entry in DNS; Status
-	// is in or out, Detail has weight and reason.
+	// is in_service or out_of_service, Detail has weight and reason.
 	EventFailover EventType = "failover.changed"
 	// EventDocumentsApplied and EventDocumentsRejected: a change of the
 	// configuration; Detail has the hash or what is wrong.

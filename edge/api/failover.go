@@ -22,10 +22,10 @@ type Failover struct {
 
 // FailoverDecision is what an edge's own entry is to be.
 type FailoverDecision struct {
-	In     bool      `json:"in"`     // clients are sent to it
-	Weight int       `json:"weight"` // while it is in
-	Reason string    `json:"reason"`
-	Since  time.Time `json:"since"` // when it went in or out
+	InService bool      `json:"in_service"` // clients are sent to it
+	Weight    int       `json:"weight"`     // while it is in
+	Reason    string    `json:"reason"`
+	Since     time.Time `json:"since"` // when it went in or out
 	// NotArmed is why a standby that is out would stay out if all primaries died now.
 	// Absent: it would go in, or is in already, or the edge is a primary.
 	NotArmed string `json:"not_armed,omitempty"`
@@ -61,8 +61,8 @@ type FailoverEntry struct {
 	Addresses []string `json:"addresses"`
 	Port      int      `json:"port"`
 	Weight    int      `json:"weight"` // that it asked for last
-	// State is in-service; waiting, while the edge is held out, also by operators, or is a
-	// standby that is not needed; not-ready, while it starts; leaving, when it stops; or
+	// State is in_service; waiting, while the edge is held out, also by operators, or is a
+	// standby that is not needed; not_ready, while it starts; leaving, when it stops; or
 	// unknown, when it has not been heard.
 	State string `json:"state"`
 	// Consul is what a leader of Consul's reports, Gossip what gossip says of

@@ -26,7 +26,7 @@ func TestTokenAndTLS(t *testing.T) {
 		CAFile:    files.CA, CertFile: files.ClientCert, KeyFile: files.ClientKey,
 	}
 	a := start(t, base)
-	a.Set(failover.Decision{In: true, Weight: 40})
+	a.Set(failover.Decision{InService: true, Weight: 40})
 	a.sees("a", 40, true)
 
 	reader := tokenFile(t, cluster.Token("reader", `service_prefix "" { policy = "read" }`))

@@ -51,21 +51,21 @@ func TestEntryFollowsDecisions(t *testing.T) {
 	}
 
 	for _, d := range []failover.Decision{
-		{In: true, Weight: 30, Reason: "serving"},
-		{In: true, Weight: 60, Reason: "serving"},
-		{In: false, Weight: 60, Reason: "draining"},
-		{In: true, Weight: 5, Reason: "climbing"},
-		{In: false, Weight: 7, Reason: "draining"},
-		{In: true, Weight: 8, Reason: "serving"},
+		{InService: true, Weight: 30, Reason: "serving"},
+		{InService: true, Weight: 60, Reason: "serving"},
+		{InService: false, Weight: 60, Reason: "draining"},
+		{InService: true, Weight: 5, Reason: "climbing"},
+		{InService: false, Weight: 7, Reason: "draining"},
+		{InService: true, Weight: 8, Reason: "serving"},
 	} {
 		a.Set(d)
-		a.sees("edge-1", d.Weight, d.In)
+		a.sees("edge-1", d.Weight, d.InService)
 	}
 
 	// Its weight is brought into what Consul takes.
-	a.Set(failover.Decision{In: true, Weight: 0})
+	a.Set(failover.Decision{InService: true, Weight: 0})
 	a.sees("edge-1", 1, true)
-	a.Set(failover.Decision{In: true, Weight: failover.MaxWeight + 1})
+	a.Set(failover.Decision{InService: true, Weight: failover.MaxWeight + 1})
 	a.sees("edge-1", failover.MaxWeight, true)
 	until(t, "all is well", func() bool {
 		s := a.Status()
@@ -80,12 +80,12 @@ func TestEntryFollowsDecisions(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.sees("edge-1", failover.MaxWeight, false)
-	a.Set(failover.Decision{In: true, Weight: 12})
+	a.Set(failover.Decision{InService: true, Weight: 12})
 	a.sees("edge-1", 12, false)
 	if err := client.Agent().DisableServiceMaintenance("grayfed-gateway-edge-1"); err != nil {
 		t.Fatal(err)
 	}
-	a.Set(failover.Decision{In: true, Weight: failover.MaxWeight})
+	a.Set(failover.Decision{InService: true, Weight: failover.MaxWeight})
 	a.sees("edge-1", failover.MaxWeight, true)
 
 	// An edge that no longer answers is out, whatever it decided; one that
@@ -109,7 +109,7 @@ func TestEdgesLeaveEachOtherAlone(t *testing.T) {
 	a := start(t, Options{Address: cluster.Address(0), Edge: "a", Entry: entryOf("a", failover.Primary)})
 	// The id of one begins with that of the other.
 	b := start(t, Options{Address: cluster.Address(0), Edge: "a-held", Entry: entryOf("a-held", failover.Standby)})
-	b.Set(failover.Decision{In: true, Weight: 9})
+	b.Set(failover.Decision{InService: true, Weight: 9})
 	a.sees("a-held", 9, true)
 	other := &api.AgentServiceRegistration{ID: "grayfed-gateway", Name: "another", Port: 1}
 	if err := client.Agent().ServiceRegister(other); err != nil {
@@ -119,7 +119,7 @@ func TestEdgesLeaveEachOtherAlone(t *testing.T) {
 	before := service(t, client, "grayfed-gateway-a-held")
 
 	for weight := 1; weight < 4; weight++ {
-		a.Set(failover.Decision{In: weight%2 == 1, Weight: weight})
+		a.Set(failover.Decision{InService: weight%2 == 1, Weight: weight})
 		b.sees("a", weight, weight%2 == 1)
 	}
 	a.stop()
@@ -147,7 +147,7 @@ func TestAgentComesAndGoes(t *testing.T) {
 
 	// Without an agent nothing is known, and Run goes on.
 	a := start(t, Options{Address: cluster.Address(0), Edge: "a", Entry: entryOf("a", failover.Primary)})
-	a.Set(failover.Decision{In: true, Weight: 40})
+	a.Set(failover.Decision{InService: true, Weight: 40})
 	until(t, "both the failures are told", func() bool {
 		s := a.Status()
 		return strings.Contains(s.Error, "register service") && strings.Contains(s.Error, "read service")
@@ -169,7 +169,7 @@ func TestAgentComesAndGoes(t *testing.T) {
 	// While it is frozen, deciding goes on; it is told the last of it.
 	cluster.Freeze(0)
 	for weight := 1; weight <= 1000; weight++ {
-		a.Set(failover.Decision{In: true, Weight: weight})
+		a.Set(failover.Decision{InService: true, Weight: weight})
 	}
 	until(t, "the view is confirmed no more", func() bool { return !a.Status().Leader })
 	cluster.Thaw(0)
@@ -187,13 +187,13 @@ func TestQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := consultest.Start(t, 5, consultest.Options{})
 	a := start(t, Options{Address: cluster.Address(4), Edge: "a", Entry: entryOf("a", failover.Standby)})
-	a.Set(failover.Decision{In: true, Weight: 10})
+	a.Set(failover.Decision{InService: true, Weight: 10})
 	a.sees("a", 10, true)
 
 	cluster.Kill(0)
 	cluster.Kill(1)
 	a.confirmed()
-	a.Set(failover.Decision{In: true, Weight: 20})
+	a.Set(failover.Decision{InService: true, Weight: 20})
 	a.sees("a", 20, true)
 
 	cluster.Kill(2)
@@ -210,7 +210,7 @@ func TestQuorum(t *testing.T) {
 		t.Errorf("without a leader (known: %v) the view became %+v", meta.KnownLeader, got)
 	}
 	// The agent keeps the entry, and takes what is decided meanwhile.
-	a.Set(failover.Decision{In: true, Weight: 30})
+	a.Set(failover.Decision{InService: true, Weight: 30})
 	until(t, "the agent holds what was decided without a leader", func() bool {
 		held, _, err := cluster.Client(4).Agent().Service("grayfed-gateway-a", nil)
 		return err == nil && held.Weights.Passing == 30

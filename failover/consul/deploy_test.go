@@ -93,7 +93,7 @@ func TestDeployedFilesRun(t *testing.T) {
 	edge := func(i int, role failover.Role) *running {
 		name := machines[i].name
 		e := start(t, Options{Address: cluster.Address(i), TokenFile: token, Edge: name, Entry: entryOf(name, role)})
-		e.Set(failover.Decision{In: role == failover.Primary, Weight: 50})
+		e.Set(failover.Decision{InService: role == failover.Primary, Weight: 50})
 		return e
 	}
 	edge(0, failover.Primary)
@@ -108,6 +108,6 @@ func TestDeployedFilesRun(t *testing.T) {
 	cluster.Kill(1)
 	standby.sees("az1", 50, false)
 	standby.sees("az2", 50, false)
-	standby.Set(failover.Decision{In: true, Weight: 50})
+	standby.Set(failover.Decision{InService: true, Weight: 50})
 	standby.sees("az3", 50, true)
 }

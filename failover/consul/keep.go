@@ -59,13 +59,13 @@ func (p *Publisher) publish(ctx context.Context, d failover.Decision) error {
 	sent := p.token.current()
 	had, wrong := p.published.Load(), p.wrong.Swap(false)
 	stale := had == nil || had.weight != d.Weight || had.token != sent || wrong
-	changes := stale || had.in != d.In
+	changes := stale || had.in != d.InService
 	if had != nil && changes {
 		// From here on the watch may find either, and must not take the new
 		// one for somebody else's.
-		p.published.Store(&publication{in: d.In, weight: d.Weight, token: sent, changed: time.Now()})
+		p.published.Store(&publication{in: d.InService, weight: d.Weight, token: sent, changed: time.Now()})
 	}
-	if had != nil && !d.In && stale {
+	if had != nil && !d.InService && stale {
 		if err := p.hold(ctx, d); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (p *Publisher) publish(ctx context.Context, d failover.Decision) error {
 		return err
 	}
 	if changes {
-		p.published.Store(&publication{in: d.In, weight: d.Weight, token: sent, changed: time.Now()})
+		p.published.Store(&publication{in: d.InService, weight: d.Weight, token: sent, changed: time.Now()})
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (p *Publisher) register(ctx context.Context, d failover.Decision) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
 	p.counters.registrations.Add(1)
-	entry := p.opts.registration(d.In, d.Weight)
+	entry := p.opts.registration(d.InService, d.Weight)
 	if n := p.counters.corrections.Load(); n > 0 {
 		// An agent of version 1.14 tells the servers of no check or service that
 		// is as it was told before, though they have lost it: this one is not.
@@ -114,7 +114,7 @@ func (p *Publisher) hold(ctx context.Context, d failover.Decision) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	state := api.HealthCritical
-	if d.In {
+	if d.InService {
 		state = api.HealthPassing
 	}
 	err := p.client.Agent().UpdateTTLOpts(holdID(p.id), said(d), state, (&api.QueryOptions{}).WithContext(ctx))

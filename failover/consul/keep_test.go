@@ -46,12 +46,12 @@ func TestOutIsSaidFirstAndInLast(t *testing.T) {
 		decision failover.Decision
 		want     []string
 	}{
-		{failover.Decision{In: false, Weight: 50}, []string{"50", "critical"}},
-		{failover.Decision{In: true, Weight: 5}, []string{"5", "passing"}},
-		{failover.Decision{In: true, Weight: 6}, []string{"6", "passing"}},
-		{failover.Decision{In: false, Weight: 7}, []string{"critical", "7", "critical"}},
-		{failover.Decision{In: true, Weight: 7}, []string{"passing"}},
-		{failover.Decision{In: false, Weight: 7}, []string{"critical"}},
+		{failover.Decision{InService: false, Weight: 50}, []string{"50", "critical"}},
+		{failover.Decision{InService: true, Weight: 5}, []string{"5", "passing"}},
+		{failover.Decision{InService: true, Weight: 6}, []string{"6", "passing"}},
+		{failover.Decision{InService: false, Weight: 7}, []string{"critical", "7", "critical"}},
+		{failover.Decision{InService: true, Weight: 7}, []string{"passing"}},
+		{failover.Decision{InService: false, Weight: 7}, []string{"critical"}},
 	} {
 		a.Set(c.decision)
 		var got []string

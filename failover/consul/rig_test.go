@@ -148,7 +148,7 @@ func (r *running) settled(c *api.Client) {
 		})
 		until(r.t, "Consul holds what "+r.opts.Edge+" published", func() bool {
 			held := service(r.t, c, r.id)
-			return held != nil && r.opts.holds(asHeld(held), &publication{in: d.In, weight: d.Weight})
+			return held != nil && r.opts.holds(asHeld(held), &publication{in: d.InService, weight: d.Weight})
 		})
 		r.confirmed()
 		if r.counters.corrections.Load() == corrections {

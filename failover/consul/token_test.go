@@ -58,7 +58,7 @@ func TestTokenIsRotated(t *testing.T) {
 	b := start(t, Options{
 		Address: cluster.Address(0), TokenFile: tokenFile(t, token("other")), Edge: "b", Entry: entryOf("b", failover.Primary),
 	})
-	a.Set(failover.Decision{In: true, Weight: 40})
+	a.Set(failover.Decision{InService: true, Weight: 40})
 	b.sees("a", 40, true)
 
 	// A file that is being written is none yet: the token before counts.
@@ -83,7 +83,7 @@ func TestTokenIsRotated(t *testing.T) {
 	revoke(second)
 	until(t, "the token is refused", func() bool { return strings.Contains(a.Status().Error, "403") })
 	writeToken(t, file, third)
-	a.Set(failover.Decision{In: true, Weight: 41})
+	a.Set(failover.Decision{InService: true, Weight: 41})
 	b.sees("a", 41, false)
 	until(t, "all is well", func() bool { s := a.Status(); return s.Leader && s.Registered && s.Error == "" })
 }

@@ -2,7 +2,7 @@ edge: az1-edge
 zone: az1
 role: primary
 decision:
-  in: true
+  in_service: true
   weight: 50
   reason: serving
   since: "2026-01-02T03:04:05Z"
@@ -25,7 +25,7 @@ entries:
       - 2001:db8::5
     port: 443
     weight: 50
-    state: in-service
+    state: in_service
     consul: alive
     gossip: alive
     probe: alive
@@ -37,7 +37,7 @@ entries:
       - 203.0.113.6
     port: 443
     weight: 35
-    state: in-service
+    state: in_service
     consul: unknown
     gossip: alive
     probe: unknown
