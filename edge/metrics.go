@@ -49,10 +49,10 @@ func newMetrics(reg prometheus.Registerer, e *Edge) (*metrics, error) {
 			connections:  desc("client_connections", "Client connections by protocol and what they do.", "protocol", "state"),
 			tunnels:      desc("client_tunnels", "Tunnels, each a connection of HTTP/1 or a stream of HTTP/2.", "protocol"),
 			ended:        desc("client_connections_ended_total", "Client connections that have ended.", "protocol"),
-			refused:      desc("client_messages_refused_total", "Requests, streams and connections that were refused for their form.", "protocol", "reason"),
+			refused:      desc("client_messages_rejected_total", "Requests, streams and connections that were refused for their form.", "protocol", "reason"),
 			accepted:     desc("listener_accepted_total", "Connections taken on.", "listener"),
 			acceptFailed: desc("listener_failures_total", "Accept calls that failed.", "listener"),
-			overLimit:    desc("listener_refused_total", "Connections closed because the limit was reached.", "listener"),
+			overLimit:    desc("listener_rejected_total", "Connections closed because the limit was reached.", "listener"),
 
 			failoverIn:     desc("failover_in_service", "1 while clients are sent to this edge by DNS."),
 			failoverWeight: desc("failover_weight", "Weight of this edge's entry in DNS while it is in."),

@@ -60,7 +60,7 @@ func newMetrics(reg prometheus.Registerer, p *Publisher) error {
 	counter("grayfed_consul_registrations_total", "Times that this edge's entry was given to Consul's agent.", &c.registrations)
 	counter("grayfed_consul_failed_requests_total", "Requests to Consul's agent that failed.", &c.failures)
 	counter("grayfed_consul_corrections_total", "Times that Consul held another entry of this edge than was published.", &c.corrections)
-	counter("grayfed_consul_refused_entries_total", "Entries in Consul that were not believed, each once while it stays as it is.", &c.refused)
+	counter("grayfed_consul_rejected_entries_total", "Entries in Consul that were not believed, each once while it stays as it is.", &c.refused)
 	for _, collector := range collectors {
 		if err := reg.Register(collector); err != nil {
 			return fmt.Errorf("register metrics of Consul: %w", err)
