@@ -70,7 +70,7 @@ func heardOf(e *federation.Edge, oneWay bool) (failover.Heard, bool) {
 }
 
 // reported is this edge's own entry for people, with what Consul says of it.
-func (f *dnsFailover) reported(d failover.Decision) failover.Sighting {
+func (f *dnsFailover) reported(d failover.Decision) failover.EntryStatus {
 	s := failover.Own(f.weighted(d), d.State)
 	s.Probe = failover.VerdictUnknown // it does not probe itself
 	if view := f.leaderView(); view != nil {

@@ -50,9 +50,9 @@ type dnsFailover struct {
 // picture is what the last heartbeat, or news since, came to.
 type picture struct {
 	decision failover.Decision
-	since    time.Time           // when it went in or out, wall clock
-	turns    uint64              // how often it did
-	entries  []failover.Sighting // of all edges, by edge
+	since    time.Time              // when it went in or out, wall clock
+	turns    uint64                 // how often it did
+	entries  []failover.EntryStatus // of all edges, by edge
 	shares   []failover.Share
 	// capacity is that of this edge's zone and healthy what of it is usable:
 	// oneService for each service.
@@ -300,7 +300,7 @@ func (f *dnsFailover) decide() {
 	observation := failover.Observation{
 		At: now, Ready: e.Starting() == nil, Draining: e.draining.Load(), Maintenance: f.maintenance,
 		Capacity: capacity, Healthy: healthy, Overloaded: f.overload.look(now),
-		Leader: f.leaderView() != nil, Others: f.tracker.Sightings(),
+		Leader: f.leaderView() != nil, Others: f.tracker.Entries(),
 	}
 	next := f.picture()
 	next.capacity, next.healthy, next.overloaded = capacity, healthy, observation.Overloaded
@@ -334,9 +334,9 @@ func (f *dnsFailover) decide() {
 // answer completes a picture with what is known of the others, and has DNS
 // answer by it.
 func (f *dnsFailover) answer(p picture) {
-	others := f.tracker.Sightings()
+	others := f.tracker.Entries()
 	p.entries = append(slices.Clone(others), f.reported(p.decision))
-	slices.SortFunc(p.entries, func(a, b failover.Sighting) int { return cmp.Compare(a.Edge, b.Edge) })
+	slices.SortFunc(p.entries, func(a, b failover.EntryStatus) int { return cmp.Compare(a.Edge, b.Edge) })
 	seen := append(others, failover.Own(f.weighted(p.decision), p.decision.State))
 	p.shares = failover.Answer(seen)
 	alone := len(p.shares) == 1 && p.shares[0].Edge == f.edge.self.ID

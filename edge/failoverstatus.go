@@ -58,7 +58,7 @@ func apiConsul(s consul.Status) api.FailoverConsul {
 	return told
 }
 
-func apiEntry(s *failover.Sighting, share float64) api.FailoverEntry {
+func apiEntry(s *failover.EntryStatus, share float64) api.FailoverEntry {
 	told := api.FailoverEntry{
 		Edge: s.Edge, Zone: s.Zone, Role: s.Role.String(), Addresses: make([]string, 0, len(s.Addresses)), Port: int(s.Port),
 		Weight: s.Weight, State: s.State.String(), Consul: s.Consul.String(), Gossip: s.Gossip.String(), Probe: s.Probe.String(), SharePercent: share,

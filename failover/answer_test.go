@@ -11,10 +11,10 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// sightings reads "az1 primary in aad 50": an edge, its role, what it says of its entry, the
+// entries reads "az1 primary in aad 50": an edge, its role, what it says of its entry, the
 // verdicts of Consul, gossip and probe, its weight. "own" in the place of the verdicts is this
 // edge's own.
-func sightings(t *testing.T, lines []string) (all []failover.Sighting) {
+func entries(t *testing.T, lines []string) (all []failover.EntryStatus) {
 	t.Helper()
 	for _, line := range lines {
 		words := strings.Fields(line)
@@ -87,10 +87,10 @@ func TestAnswer(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := failover.Doubtful(sightings(t, tt.given)); got != tt.doubtful {
+			if got := failover.Doubtful(entries(t, tt.given)); got != tt.doubtful {
 				t.Errorf("doubtful: %t", got)
 			}
-			if got := shown(failover.Answer(sightings(t, tt.given))); got != tt.want {
+			if got := shown(failover.Answer(entries(t, tt.given))); got != tt.want {
 				t.Errorf("answer %q, want %q", got, tt.want)
 			}
 		})

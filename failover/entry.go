@@ -80,9 +80,9 @@ func (v Verdict) String() string {
 	return verdictNames[v]
 }
 
-// Sighting is an entry with what this edge knows of it: what the edge says of itself, and
+// EntryStatus is an entry with what this edge knows of it: what the edge says of itself, and
 // whether it lives, by three witnesses.
-type Sighting struct {
+type EntryStatus struct {
 	Entry
 	// State is what the edge said of the entry last, by gossip, in Consul or to a probe.
 	State federation.EntryState
@@ -110,14 +110,14 @@ type Sighting struct {
 }
 
 // Own returns this edge's own entry as others see it.
-func Own(e Entry, state federation.EntryState) Sighting {
-	return Sighting{Entry: e, State: state, Gossip: Alive, Probe: Alive}
+func Own(e Entry, state federation.EntryState) EntryStatus {
+	return EntryStatus{Entry: e, State: state, Gossip: Alive, Probe: Alive}
 }
 
 // isUnreachable reports whether nobody gets to the edge: neither gossip nor this edge's probes
 // find it alive, and two of the three witnesses find it dead. Consul alone never is enough:
 // an agent that is slow, or gone, says nothing of the edge beside it.
-func (s *Sighting) isUnreachable() bool {
+func (s *EntryStatus) isUnreachable() bool {
 	dead := 0
 	for _, v := range [...]Verdict{s.Consul, s.Gossip, s.Probe} {
 		if v == Dead {
@@ -128,7 +128,7 @@ func (s *Sighting) isUnreachable() bool {
 }
 
 // isServing reports whether clients are to be sent to the edge.
-func (s *Sighting) isServing() bool {
+func (s *EntryStatus) isServing() bool {
 	switch s.State {
 	case federation.EntryInService:
 		return !s.isUnreachable()
@@ -141,15 +141,15 @@ func (s *Sighting) isServing() bool {
 
 // isLost reports whether nobody is to be served there: the edge or operators have said so, or
 // every witness finds it dead.
-func (s *Sighting) isLost() bool {
+func (s *EntryStatus) isLost() bool {
 	return s.State == federation.EntryLeaving || s.Maintenance || s.Consul == Dead && s.Gossip == Dead && s.Probe == Dead
 }
 
 // weight is the entry's, within its range whatever a remote edge wrote.
-func (s *Sighting) weight() int { return min(max(1, s.Weight), MaxWeight) }
+func (s *EntryStatus) weight() int { return min(max(1, s.Weight), MaxWeight) }
 
 // full is the weight that the entry has when all is well.
-func (s *Sighting) full() int { return min(max(s.Weight, s.Full, 1), MaxWeight) }
+func (s *EntryStatus) full() int { return min(max(s.Weight, s.Full, 1), MaxWeight) }
 
 // hostPort is where clients reach the edge.
 func (e *Entry) hostPort() string {

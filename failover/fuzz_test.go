@@ -23,8 +23,8 @@ func (c *choices) pick(n int) int {
 	return int(b) % n
 }
 
-func (c *choices) sighting(id int) failover.Sighting {
-	return failover.Sighting{
+func (c *choices) sighting(id int) failover.EntryStatus {
+	return failover.EntryStatus{
 		Entry: failover.Entry{
 			Edge: fmt.Sprintf("edge%d", id), Zone: fmt.Sprintf("az%d", c.pick(4)),
 			Role: failover.Role(c.pick(4)), Weight: (c.pick(256) - 20) * 7, Full: c.pick(3) * 50,
@@ -92,12 +92,12 @@ func FuzzNext(f *testing.F) {
 				}
 			}
 			row++
-			if !obs.Ready || !obs.Leader || !allLost(obs.Others, func(s failover.Sighting) bool {
+			if !obs.Ready || !obs.Leader || !allLost(obs.Others, func(s failover.EntryStatus) bool {
 				return s.Consul == failover.Dead && s.Gossip == failover.Dead && s.Probe == failover.Dead
 			}) {
 				row = 0
 			}
-			wavers := slices.ContainsFunc(obs.Others, func(s failover.Sighting) bool { return s.Wavers && s.Role == failover.Primary })
+			wavers := slices.ContainsFunc(obs.Others, func(s failover.EntryStatus) bool { return s.Wavers && s.Role == failover.Primary })
 			switch {
 			case d.Weight < 1 || d.Weight > o.Weight:
 				t.Fatalf("weight %d of %d", d.Weight, o.Weight)
@@ -121,7 +121,7 @@ func FuzzNext(f *testing.F) {
 }
 
 // allLost reports whether there are primaries, all of which leave or are dead.
-func allLost(others []failover.Sighting, dead func(failover.Sighting) bool) bool {
+func allLost(others []failover.EntryStatus, dead func(failover.EntryStatus) bool) bool {
 	known := false
 	for _, s := range others {
 		if s.Role != failover.Primary {
@@ -134,7 +134,7 @@ func allLost(others []failover.Sighting, dead func(failover.Sighting) bool) bool
 	return known
 }
 
-// FuzzAnswer holds the answer to any sightings to what is true of all of them.
+// FuzzAnswer holds the answer to any entries to what is true of all of them.
 func FuzzAnswer(f *testing.F) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for n := range 60 {
@@ -146,18 +146,18 @@ func FuzzAnswer(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c := choices(data)
-		var all []failover.Sighting
+		var all []failover.EntryStatus
 		for len(c) > 0 && len(all) < 100 {
 			all = append(all, c.sighting(len(all)))
 		}
 		given := slices.Clone(all)
 		answer := failover.Answer(all)
 		if (len(answer) == 0) != (len(all) == 0) {
-			t.Fatalf("%d shares of %d sightings", len(answer), len(all))
+			t.Fatalf("%d shares of %d entries", len(answer), len(all))
 		}
-		anyPrimary := slices.ContainsFunc(all, func(s failover.Sighting) bool { return s.Role == failover.Primary })
+		anyPrimary := slices.ContainsFunc(all, func(s failover.EntryStatus) bool { return s.Role == failover.Primary })
 		// lost: two have it for dead, and neither gossip nor probes reach it.
-		lost := func(s failover.Sighting) bool {
+		lost := func(s failover.EntryStatus) bool {
 			dead := 0
 			for _, v := range []failover.Verdict{s.Consul, s.Gossip, s.Probe} {
 				if v == failover.Dead {
@@ -166,12 +166,12 @@ func FuzzAnswer(f *testing.F) {
 			}
 			return dead >= 2 && s.Gossip != failover.Alive && s.Probe != failover.Alive
 		}
-		anyServes := slices.ContainsFunc(all, func(s failover.Sighting) bool { return s.State == federation.EntryInService && !lost(s) })
+		anyServes := slices.ContainsFunc(all, func(s failover.EntryStatus) bool { return s.State == federation.EntryInService && !lost(s) })
 		for i, share := range answer {
 			if i > 0 && answer[i-1].Edge >= share.Edge {
 				t.Fatalf("%s before %s", answer[i-1].Edge, share.Edge)
 			}
-			n := slices.IndexFunc(all, func(s failover.Sighting) bool { return s.Edge == share.Edge })
+			n := slices.IndexFunc(all, func(s failover.EntryStatus) bool { return s.Edge == share.Edge })
 			s := all[n]
 			switch {
 			case share.Weight < 1 || share.Weight > failover.MaxWeight || s.Weight >= 1 && s.Weight <= failover.MaxWeight && share.Weight != s.Weight:
@@ -189,7 +189,7 @@ func FuzzAnswer(f *testing.F) {
 		slices.Reverse(all)
 		for i := range all {
 			if shown([]failover.Share{{Entry: all[i].Entry}}) != shown([]failover.Share{{Entry: given[i].Entry}}) || all[i].Weight != given[i].Weight {
-				t.Fatal("the sightings changed")
+				t.Fatal("the entries changed")
 			}
 		}
 	})

@@ -26,7 +26,7 @@ type Observation struct {
 	Leader bool
 	// Others are all other edges' entries as last known, those included that
 	// are gone from Consul.
-	Others []Sighting
+	Others []EntryStatus
 }
 
 // Decision is what this edge's entry is to be.

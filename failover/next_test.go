@@ -25,11 +25,11 @@ type scene struct {
 	opts   failover.Options
 	state  failover.State
 	obs    failover.Observation
-	others map[string]*failover.Sighting
+	others map[string]*failover.EntryStatus
 }
 
 func newScene(role failover.Role) *scene {
-	s := &scene{opts: failover.Options{Zone: "az3", Role: role}, others: make(map[string]*failover.Sighting)}
+	s := &scene{opts: failover.Options{Zone: "az3", Role: role}, others: make(map[string]*failover.EntryStatus)}
 	s.opts = s.opts.WithDefaults()
 	s.obs = failover.Observation{At: epoch, Ready: true, Capacity: 100, Healthy: 100, Leader: true}
 	return s
@@ -107,7 +107,7 @@ func (s *scene) change(t *testing.T, word string, gap *time.Duration) {
 		}
 		verdicts, weight, _ := strings.Cut(value, "*")
 		weight, full, _ := strings.Cut(weight, "/")
-		other := &failover.Sighting{Entry: failover.Entry{Edge: key, Zone: key[:3], Role: failover.Primary, Weight: 50, Full: 50}, State: state(said)}
+		other := &failover.EntryStatus{Entry: failover.Entry{Edge: key, Zone: key[:3], Role: failover.Primary, Weight: 50, Full: 50}, State: state(said)}
 		if full != "" {
 			other.Full, _ = strconv.Atoi(full)
 		}
@@ -360,7 +360,7 @@ func TestNextChangesNothingItIsGiven(t *testing.T) {
 	}
 	for i := range others {
 		if s.obs.Others[i].Edge != others[i].Edge || s.obs.Others[i].Consul != others[i].Consul {
-			t.Error("the sightings changed")
+			t.Error("the entries changed")
 		}
 	}
 }

@@ -32,8 +32,8 @@ type edge struct {
 	confirmed int                      // when a leader answered; 0: never
 	reported  [edges]failover.Reported // what it said then
 
-	sightings []failover.Sighting // the last is its own
-	answer    []failover.Share
+	entries []failover.EntryStatus // the last is its own
+	answer  []failover.Share
 }
 
 // saying is what an edge said of its entry, in one life.
@@ -137,17 +137,17 @@ func (e *edge) observe(w *world) (leader bool) {
 // beat is a heartbeat: it decides, and what its DNS answers changes.
 func (e *edge) beat(w *world) {
 	leader := e.observe(w)
-	e.sightings = e.tracker.Sightings()
+	e.entries = e.tracker.Entries()
 	e.state, e.decision = w.next(&e.opts, e.state, &failover.Observation{
 		At: w.time(), Ready: e.up && w.now >= e.readyAt, Draining: w.draining.has(e.id),
-		Capacity: 100, Healthy: 100 - w.gone[e.id], Leader: leader, Others: e.sightings,
+		Capacity: 100, Healthy: 100 - w.gone[e.id], Leader: leader, Others: e.entries,
 	})
 	own := w.entries[e.id]
 	if e.decision.InService {
 		own.Weight = e.decision.Weight
 	}
-	e.sightings = append(e.sightings, failover.Own(own, e.decision.State))
-	e.answer = w.answer(e.sightings)
+	e.entries = append(e.entries, failover.Own(own, e.decision.State))
+	e.answer = w.answer(e.entries)
 }
 
 // hears reports whether packets of the other edge come, whatever comes back.

@@ -167,11 +167,11 @@ func (j *judge) healthy(w *world, e *edge, p int) {
 		least = 1
 	}
 	if j.plan.calm && w.now > settled && w.now-e.started > 2*rounds && e.answers(p) < least && p1.decision.Weight == full && w.now-j.inSince[p] > climbs {
-		j.fail(w, evicted, "%s has %s with weight %d; sightings %+v", names[e.id], names[p], e.answers(p), e.sightings)
+		j.fail(w, evicted, "%s has %s with weight %d; entries %+v", names[e.id], names[p], e.answers(p), e.entries)
 	}
 	other := w.responding.has(1-p) && p2.ready(w.now, &w.condition) && w.now-p2.readyAt > 2*rounds
 	if j.plan.orderly && !p1.up && p1.left && other && e.answers(p) > 0 && w.now-e.readyAt > 2*rounds {
-		j.fail(w, closed, "%s to %s; sightings %+v", names[e.id], names[p], e.sightings)
+		j.fail(w, closed, "%s to %s; entries %+v", names[e.id], names[p], e.entries)
 	}
 }
 
@@ -196,7 +196,7 @@ func (j *judge) activated(w *world) {
 		}
 		silent := w.now-w.edges[az3].confirmed > stale
 		if silent || slices.ContainsFunc(j.paths[p][:], func(p path) bool { return p.open }) {
-			j.fail(w, premature, "%s is well; sightings %+v", names[p], w.edges[az3].sightings)
+			j.fail(w, premature, "%s is well; entries %+v", names[p], w.edges[az3].entries)
 			continue
 		}
 		unknowable = true
@@ -271,7 +271,7 @@ func (j *judge) wait(w *world) {
 		count(&j.dead[p], well && w.edgeDown.has(p) && !w.edgeDown.has(1-p))
 	}
 	if j.lost > slowest+2*rounds && !standby.decision.InService && w.now-j.entered > hold+2 {
-		j.fail(w, late, "both primaries dead for %s; sightings %+v", time.Duration(j.lost)*tick, standby.sightings)
+		j.fail(w, late, "both primaries dead for %s; entries %+v", time.Duration(j.lost)*tick, standby.entries)
 	}
 }
 

@@ -16,7 +16,7 @@ var epoch = time.Unix(1_700_000_000, 0)
 // ones broken on purpose.
 type program struct {
 	next   func(*failover.Options, failover.State, *failover.Observation) (failover.State, failover.Decision)
-	answer func([]failover.Sighting) []failover.Share
+	answer func([]failover.EntryStatus) []failover.Share
 	adjust func(*failover.Options) // of the options; may be nil
 	sent   int                     // times that each Consul server sends a rumour
 }

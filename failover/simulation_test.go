@@ -213,7 +213,7 @@ func TestPartitionOfTheLab(t *testing.T) {
 // be seen to fail.
 func TestSimulationFinds(t *testing.T) {
 	// claims has the standby believe this of everybody, whatever it knows.
-	claims := func(claim func(*failover.Observation, *failover.Sighting)) program {
+	claims := func(claim func(*failover.Observation, *failover.EntryStatus)) program {
 		p := sound()
 		p.next = func(o *failover.Options, s failover.State, obs *failover.Observation) (failover.State, failover.Decision) {
 			claimed := *obs
@@ -227,7 +227,7 @@ func TestSimulationFinds(t *testing.T) {
 		}
 		return p
 	}
-	answers := func(answer func([]failover.Sighting) []failover.Share) program {
+	answers := func(answer func([]failover.EntryStatus) []failover.Share) program {
 		p := sound()
 		p.answer = answer
 		return p
@@ -237,9 +237,9 @@ func TestSimulationFinds(t *testing.T) {
 		p.adjust = adjust
 		return p
 	}
-	believing := func(claim func(*failover.Sighting)) program {
-		return answers(func(sightings []failover.Sighting) []failover.Share {
-			claimed := slices.Clone(sightings)
+	believing := func(claim func(*failover.EntryStatus)) program {
+		return answers(func(entries []failover.EntryStatus) []failover.Share {
+			claimed := slices.Clone(entries)
 			for i := range claimed {
 				claim(&claimed[i])
 			}
@@ -262,48 +262,48 @@ func TestSimulationFinds(t *testing.T) {
 		finds  string
 		broken program
 	}{
-		{"answers only with what consul reports", empty, answers(func(sightings []failover.Sighting) []failover.Share {
-			return failover.Answer(slices.DeleteFunc(slices.Clone(sightings), func(s failover.Sighting) bool { return s.Consul != failover.Alive }))
+		{"answers only with what consul reports", empty, answers(func(entries []failover.EntryStatus) []failover.Share {
+			return failover.Answer(slices.DeleteFunc(slices.Clone(entries), func(s failover.EntryStatus) bool { return s.Consul != failover.Alive }))
 		})},
 		{"comes back at once", flapping, options(func(o *failover.Options) { o.Hold = o.Heartbeat })},
-		{"does not ask gossip", premature, claims(func(_ *failover.Observation, s *failover.Sighting) { s.Gossip = failover.Dead })},
-		{"does not ask its probes", premature, claims(func(_ *failover.Observation, s *failover.Sighting) { s.Probe = failover.Dead })},
-		{"does not ask consul", premature, claims(func(o *failover.Observation, s *failover.Sighting) { s.Consul, o.Leader = failover.Dead, true })},
-		{"takes a silent consul for its word", premature, claims(func(o *failover.Observation, s *failover.Sighting) {
+		{"does not ask gossip", premature, claims(func(_ *failover.Observation, s *failover.EntryStatus) { s.Gossip = failover.Dead })},
+		{"does not ask its probes", premature, claims(func(_ *failover.Observation, s *failover.EntryStatus) { s.Probe = failover.Dead })},
+		{"does not ask consul", premature, claims(func(o *failover.Observation, s *failover.EntryStatus) { s.Consul, o.Leader = failover.Dead, true })},
+		{"takes a silent consul for its word", premature, claims(func(o *failover.Observation, s *failover.EntryStatus) {
 			if o.Leader = true; s.Consul == failover.VerdictUnknown {
 				s.Consul = failover.Dead
 			}
 		})},
 		{"is content with one observation", premature, twice},
 		{"is content with one probe", premature, options(func(o *failover.Options) { o.Misses = 1 })},
-		{"answers with a standby that gossip knows", uncalled, believing(func(s *failover.Sighting) {
+		{"answers with a standby that gossip knows", uncalled, believing(func(s *failover.EntryStatus) {
 			if s.Gossip == failover.Alive {
 				s.State = federation.EntryInService
 			}
 		})},
-		{"waits for consul to drop the dead", lingering, believing(func(s *failover.Sighting) {
+		{"waits for consul to drop the dead", lingering, believing(func(s *failover.EntryStatus) {
 			s.Gossip, s.Probe = failover.Alive, failover.Alive
 		})},
-		{"believes consul alone", evicted, believing(func(s *failover.Sighting) {
+		{"believes consul alone", evicted, believing(func(s *failover.EntryStatus) {
 			if s.Consul == failover.Dead {
 				s.Gossip, s.Probe = failover.Dead, failover.Dead
 			}
 		})},
-		{"believes gossip alone", evicted, believing(func(s *failover.Sighting) { s.Probe = s.Gossip })},
-		{"believes its probes alone", evicted, believing(func(s *failover.Sighting) { s.Gossip = s.Probe })},
-		{"forgets who has left", closed, believing(func(s *failover.Sighting) {
+		{"believes gossip alone", evicted, believing(func(s *failover.EntryStatus) { s.Probe = s.Gossip })},
+		{"believes its probes alone", evicted, believing(func(s *failover.EntryStatus) { s.Gossip = s.Probe })},
+		{"forgets who has left", closed, believing(func(s *failover.EntryStatus) {
 			if s.State == federation.EntryLeaving {
 				s.State = federation.EntryWaiting
 			}
 		})},
-		{"holds out whoever could serve", closed, believing(func(s *failover.Sighting) {
+		{"holds out whoever could serve", closed, believing(func(s *failover.EntryStatus) {
 			if s.State == federation.EntryWaiting {
 				s.State = federation.EntryLeaving
 			}
 		})},
 		{"needs ten probes", late, options(func(o *failover.Options) { o.Misses = 10 })},
-		{"never goes in", late, claims(func(o *failover.Observation, _ *failover.Sighting) { o.Leader = false })},
-		{"never goes out", unmended, claims(func(_ *failover.Observation, s *failover.Sighting) {
+		{"never goes in", late, claims(func(o *failover.Observation, _ *failover.EntryStatus) { o.Leader = false })},
+		{"never goes out", unmended, claims(func(_ *failover.Observation, s *failover.EntryStatus) {
 			s.Weight = 1
 		})},
 		{"climbs for ever", unmended, options(func(o *failover.Options) { o.StepEvery = time.Minute })},

@@ -17,7 +17,7 @@ func (s State) standby(o *Options, obs *Observation) (State, Decision) {
 			s.in, s.row = false, 0
 		}
 	default:
-		if count(&s.row, obs.Leader && allPrimaries(obs.Others, (*Sighting).isLost)); s.row > 1 {
+		if count(&s.row, obs.Leader && allPrimaries(obs.Others, (*EntryStatus).isLost)); s.row > 1 {
 			s.lost += s.passed
 		} else {
 			s.lost = 0
@@ -47,10 +47,12 @@ func (s *State) PrimariesLost() bool { return !s.in && s.row > 0 }
 // nothing yet, as it has just started, is left out. A standby whose zone has no usable instance
 // could do no better than the primaries.
 func (s *State) unservedFor(obs *Observation) time.Duration {
-	serves := func(s Sighting) bool {
+	serves := func(s EntryStatus) bool {
 		return s.Role == Primary && !s.isLost() && (s.State == federation.EntryInService || s.isServing())
 	}
-	isOut := func(s *Sighting) bool { return s.isLost() || s.State != federation.EntryUnknown && s.Gossip == Alive }
+	isOut := func(s *EntryStatus) bool {
+		return s.isLost() || s.State != federation.EntryUnknown && s.Gossip == Alive
+	}
 	switch {
 	case !obs.Leader, obs.Capacity > 0 && obs.Healthy <= 0, slices.ContainsFunc(obs.Others, serves):
 		return 0
@@ -69,7 +71,7 @@ func notArmed(obs *Observation) string {
 		return reasonNotReady
 	case !obs.Leader:
 		return reasonNoLeader
-	case !allPrimaries(obs.Others, func(*Sighting) bool { return true }):
+	case !allPrimaries(obs.Others, func(*EntryStatus) bool { return true }):
 		return reasonNoPrimary
 	default:
 		return ""
@@ -77,7 +79,7 @@ func notArmed(obs *Observation) string {
 }
 
 // allPrimaries reports whether there are primaries, and so it is with all of them.
-func allPrimaries(others []Sighting, so func(*Sighting) bool) bool {
+func allPrimaries(others []EntryStatus, so func(*EntryStatus) bool) bool {
 	known := false
 	for i := range others {
 		if s := &others[i]; s.Role == Primary {
@@ -91,7 +93,7 @@ func allPrimaries(others []Sighting, so func(*Sighting) bool) bool {
 }
 
 // agreement is how long all primaries must have been found lost.
-func (o *Options) agreement(others []Sighting) time.Duration {
+func (o *Options) agreement(others []EntryStatus) time.Duration {
 	for i := range others {
 		if s := &others[i]; s.Role == Primary && s.Wavers {
 			return wavering - o.Heartbeat
@@ -102,7 +104,7 @@ func (o *Options) agreement(others []Sighting) time.Duration {
 
 // areBack reports whether the primaries that serve can do without this standby: together
 // they have what one of them has when all is well. Each is measured by its own full weight.
-func areBack(others []Sighting) bool {
+func areBack(others []EntryStatus) bool {
 	const whole = MaxWeight // in thousandths
 	sum := 0
 	for i := range others {

@@ -92,7 +92,7 @@ type Tracker struct {
 
 // tracked is one other edge's entry.
 type tracked struct {
-	Sighting
+	EntryStatus
 	target      Target
 	incarnation uint64 // 0: only Consul knows the edge
 	oneWay      bool
@@ -319,11 +319,11 @@ func (t *Tracker) Targets() []Target {
 	return all
 }
 
-// Sightings returns what is known of each other edge, by edge.
-func (t *Tracker) Sightings() []Sighting {
-	all := make([]Sighting, 0, len(t.known)+1)
+// Entries returns what is known of each other edge, by edge.
+func (t *Tracker) Entries() []EntryStatus {
+	all := make([]EntryStatus, 0, len(t.known)+1)
 	for _, k := range t.known {
-		s := k.Sighting
+		s := k.EntryStatus
 		// It says so to probes first. That it is in service counts more while gossip repeats
 		// it: a proxy on the way may have answered in the edge's place.
 		if k.stops && s.State != federation.EntryLeaving && (s.State != federation.EntryInService || s.Gossip != Alive) {
@@ -331,6 +331,6 @@ func (t *Tracker) Sightings() []Sighting {
 		}
 		all = append(all, s)
 	}
-	slices.SortFunc(all, func(a, b Sighting) int { return cmp.Compare(a.Edge, b.Edge) })
+	slices.SortFunc(all, func(a, b EntryStatus) int { return cmp.Compare(a.Edge, b.Edge) })
 	return all
 }

@@ -41,7 +41,7 @@ func newSight() *sight {
 }
 
 // beat lets heartbeats pass and returns what is known of e2 then.
-func (s *sight) beat(times int) failover.Sighting {
+func (s *sight) beat(times int) failover.EntryStatus {
 	for range times {
 		s.update()
 		for _, target := range s.tracker.Targets() {
@@ -50,12 +50,12 @@ func (s *sight) beat(times int) failover.Sighting {
 		s.now = s.now.Add(s.opts.Heartbeat)
 		s.update()
 	}
-	for _, known := range s.tracker.Sightings() {
+	for _, known := range s.tracker.Entries() {
 		if known.Edge == "e2" {
 			return known
 		}
 	}
-	return failover.Sighting{}
+	return failover.EntryStatus{}
 }
 
 func (s *sight) update() { s.tracker.Update(s.now, s.heard, s.leader, s.reported) }
@@ -63,7 +63,7 @@ func (s *sight) update() { s.tracker.Update(s.now, s.heard, s.leader, s.reported
 // answer is what DNS of e1 answers, which is in this state itself.
 func (s *sight) answer(own federation.EntryState) string {
 	self := failover.Own(failover.Entry{Edge: "e1", Zone: "az1", Role: failover.Primary, Weight: 50}, own)
-	return shown(failover.Answer(append(s.tracker.Sightings(), self)))
+	return shown(failover.Answer(append(s.tracker.Entries(), self)))
 }
 
 // TestOneWitnessEvictsNobody: whatever becomes of one means by which an edge is known, and for
@@ -281,10 +281,10 @@ func TestStandbyDuringMaintenance(t *testing.T) {
 	var d failover.Decision
 	for range 10 {
 		s.beat(1)
-		state, d = failover.Next(&s.opts, state, &failover.Observation{At: s.now, Ready: true, Leader: true, Others: s.tracker.Sightings()})
+		state, d = failover.Next(&s.opts, state, &failover.Observation{At: s.now, Ready: true, Leader: true, Others: s.tracker.Entries()})
 	}
 	if !d.InService {
-		t.Errorf("the standby is out: %+v; sightings %+v", d, s.tracker.Sightings())
+		t.Errorf("the standby is out: %+v; entries %+v", d, s.tracker.Entries())
 	}
 }
 
@@ -309,7 +309,7 @@ func TestEntriesAreRemembered(t *testing.T) {
 	s.reported = append(s.reported, failover.Reported{Alive: true, State: federation.EntryInService, Entry: failover.Entry{Edge: "e3", Role: failover.Primary, Weight: 20}})
 	s.beat(3)
 	known := func() (edges []string) {
-		for _, k := range s.tracker.Sightings() {
+		for _, k := range s.tracker.Entries() {
 			edges = append(edges, fmt.Sprint(k.Edge, " ", k.Consul))
 		}
 		return edges
@@ -362,7 +362,7 @@ func TestWavering(t *testing.T) {
 		s := newSight()
 		s.heard[0].Gossip, s.probe, s.leader = c.gossip, c.probe, false
 		s.beat(3)
-		var got failover.Sighting
+		var got failover.EntryStatus
 		for _, word := range c.says {
 			s.leader, s.reported[0].Alive = word != 'u', word == 'a'
 			got = s.beat(1)
@@ -397,13 +397,13 @@ func TestNeverMet(t *testing.T) {
 		c.first(s)
 		s.update()
 		s.now = s.now.Add(meetWithin - 1)
-		if s.update(); s.tracker.Sightings()[0].Gossip != c.before {
-			t.Errorf("%s: %s while gossip may yet meet it, want %s", name, s.tracker.Sightings()[0].Gossip, c.before)
+		if s.update(); s.tracker.Entries()[0].Gossip != c.before {
+			t.Errorf("%s: %s while gossip may yet meet it, want %s", name, s.tracker.Entries()[0].Gossip, c.before)
 		}
 		c.later(s)
 		s.now = s.now.Add(1)
-		if s.update(); s.tracker.Sightings()[0].Gossip != c.want {
-			t.Errorf("%s: %s, want %s", name, s.tracker.Sightings()[0].Gossip, c.want)
+		if s.update(); s.tracker.Entries()[0].Gossip != c.want {
+			t.Errorf("%s: %s, want %s", name, s.tracker.Entries()[0].Gossip, c.want)
 		}
 	}
 }
@@ -428,7 +428,7 @@ func TestTargets(t *testing.T) {
 	s.heard[0].Target.Address = "elsewhere"
 	s.update()
 	s.tracker.Probed(old, s.now, failover.ProbeFailed)
-	if got := s.tracker.Sightings()[0]; got.Probe != failover.VerdictUnknown {
+	if got := s.tracker.Entries()[0]; got.Probe != failover.VerdictUnknown {
 		t.Errorf("at a new address: %s", got.Probe)
 	}
 }
