@@ -92,11 +92,11 @@ type EntryStatus struct {
 	// check as critical. It is Dead otherwise, also while the edge cannot keep its entry up to
 	// date, and Unknown when no leader answered recently.
 	Consul Verdict
-	// Wavers says that recently a Consul leader considered the edge dead and took
+	// Flapping says that recently a Consul leader considered the edge dead and took
 	// it back, while this edge could reach it by neither means of its own: in
 	// Serf, a node that misses the other spreads its death, until that one has
 	// heard of it and said otherwise, again and again.
-	Wavers bool
+	Flapping bool
 	// Gossip is what the edges hold of each other. It is Alive also of an edge
 	// whose packets still get here, while none gets there. It is Dead also of an edge
 	// that has not been heard since this one started, once gossip has run for

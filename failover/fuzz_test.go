@@ -30,7 +30,7 @@ func (c *choices) sighting(id int) failover.EntryStatus {
 			Role: failover.Role(c.pick(4)), Weight: (c.pick(256) - 20) * 7, Full: c.pick(3) * 50,
 		},
 		Consul: failover.Verdict(c.pick(4)), Gossip: failover.Verdict(c.pick(4)), Probe: failover.Verdict(c.pick(4)),
-		State: federation.EntryState(c.pick(7)), Wavers: c.pick(8) == 1,
+		State: federation.EntryState(c.pick(7)), Flapping: c.pick(8) == 1,
 	}
 }
 
@@ -97,7 +97,7 @@ func FuzzNext(f *testing.F) {
 			}) {
 				row = 0
 			}
-			wavers := slices.ContainsFunc(obs.Others, func(s failover.EntryStatus) bool { return s.Wavers && s.Role == failover.Primary })
+			wavers := slices.ContainsFunc(obs.Others, func(s failover.EntryStatus) bool { return s.Flapping && s.Role == failover.Primary })
 			switch {
 			case d.Weight < 1 || d.Weight > o.Weight:
 				t.Fatalf("weight %d of %d", d.Weight, o.Weight)

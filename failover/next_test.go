@@ -111,7 +111,7 @@ func (s *scene) change(t *testing.T, word string, gap *time.Duration) {
 		if full != "" {
 			other.Full, _ = strconv.Atoi(full)
 		}
-		other.Wavers = wavers
+		other.Flapping = wavers
 		other.Consul, other.Gossip, other.Probe = letter(verdicts[0]), letter(verdicts[1]), letter(verdicts[2])
 		if weight != "" {
 			other.Weight, _ = strconv.Atoi(weight)

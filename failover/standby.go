@@ -95,7 +95,7 @@ func allPrimaries(others []EntryStatus, so func(*EntryStatus) bool) bool {
 // agreement is how long all primaries must have been found lost.
 func (o *Options) agreement(others []EntryStatus) time.Duration {
 	for i := range others {
-		if s := &others[i]; s.Role == Primary && s.Wavers {
+		if s := &others[i]; s.Role == Primary && s.Flapping {
 			return wavering - o.Heartbeat
 		}
 	}

@@ -262,7 +262,7 @@ func (k *tracked) doubt(now time.Time) {
 	if k.Consul != VerdictUnknown {
 		k.reported = k.Consul
 	}
-	k.Wavers = !k.revived.IsZero() && now.Sub(k.revived) < waversFor
+	k.Flapping = !k.revived.IsZero() && now.Sub(k.revived) < waversFor
 }
 
 // climb gives an edge that could not be reached for a while its weight back in steps, as it

@@ -367,10 +367,10 @@ func TestWavering(t *testing.T) {
 			s.leader, s.reported[0].Alive = word != 'u', word == 'a'
 			got = s.beat(1)
 		}
-		if got.Wavers != c.want {
-			t.Errorf("%s: doubted %t", c.name, got.Wavers)
+		if got.Flapping != c.want {
+			t.Errorf("%s: doubted %t", c.name, got.Flapping)
 		}
-		if s.heard[0].Gossip, s.probe = alive, failover.ProbeReady; s.beat(2).Wavers {
+		if s.heard[0].Gossip, s.probe = alive, failover.ProbeReady; s.beat(2).Flapping {
 			t.Errorf("%s: doubted though it is reached", c.name)
 		}
 	}
