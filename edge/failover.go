@@ -346,8 +346,8 @@ func (f *dnsFailover) answer(p picture) {
 	f.shown.Store(&p)
 	switch {
 	case f.server == nil:
-	case failover.Doubtful(seen):
-		f.server.SetDoubtful(p.shares)
+	case failover.IsLastResort(seen):
+		f.server.SetLastResort(p.shares)
 	default:
 		f.server.Set(p.shares)
 	}

@@ -36,10 +36,10 @@ var tiers = [...]func(*EntryStatus) bool{
 	func(*EntryStatus) bool { return true },
 }
 
-// Doubtful reports whether no edge was found that is in service and answers this edge's probes:
+// IsLastResort reports whether no edge was found that is in service and answers this edge's probes:
 // clients should ask again for what [Answer] says then, rather than keep it, as the standby may
 // be about to go in.
-func Doubtful(entries []EntryStatus) bool {
+func IsLastResort(entries []EntryStatus) bool {
 	return !slices.ContainsFunc(entries, func(s EntryStatus) bool { return s.isServing() && s.Probe == Alive })
 }
 

@@ -87,7 +87,7 @@ func TestAnswer(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := failover.Doubtful(entries(t, tt.given)); got != tt.doubtful {
+			if got := failover.IsLastResort(entries(t, tt.given)); got != tt.doubtful {
 				t.Errorf("doubtful: %t", got)
 			}
 			if got := shown(failover.Answer(entries(t, tt.given))); got != tt.want {

@@ -112,7 +112,7 @@ func TestTTL(t *testing.T) {
 		s := quiet(t, o, three()...)
 		seconds := uint32(ttl / time.Second)
 		expectTTL(t, s, seconds)
-		s.SetDoubtful(three())
+		s.SetLastResort(three())
 		expectTTL(t, s, 0)
 		s.Set(three())
 		expectTTL(t, s, seconds)

@@ -92,9 +92,9 @@ func (s *Server) Address() net.Addr { return s.udp.LocalAddr() }
 // SERVFAIL. It may be called before and while Run runs.
 func (s *Server) Set(shares []failover.Share) { s.set(shares, s.opts.TTL) }
 
-// SetDoubtful is [Server.Set] of shares that may not be good for the next
+// SetLastResort is [Server.Set] of shares that may not be good for the next
 // second: their time to live is 0, so that what follows is seen at once.
-func (s *Server) SetDoubtful(shares []failover.Share) { s.set(shares, 0) }
+func (s *Server) SetLastResort(shares []failover.Share) { s.set(shares, 0) }
 
 func (s *Server) set(shares []failover.Share, ttl time.Duration) {
 	next := newZone(&s.opts, shares, ttl)
