@@ -264,7 +264,7 @@ func (f *dnsFailover) picture() picture {
 
 // leaderView is what a Consul leader says, nil when none said it recently.
 func (f *dnsFailover) leaderView() *consul.View {
-	if v := f.view.Load(); v != nil && time.Since(v.Confirmed) <= consul.LeaderFor {
+	if v := f.view.Load(); v != nil && time.Since(v.Confirmed) <= consul.MaxViewAge {
 		return v
 	}
 	return nil

@@ -23,10 +23,10 @@ import (
 	"github.com/grayfed/grayfed/failover"
 )
 
-// LeaderFor is how long a view counts after a leader confirmed it. In peace
+// MaxViewAge is how long a view counts after a leader confirmed it. In peace
 // one is confirmed every half second and is at most some 1.1 s old, so this
 // leaves time for an election among servers with raft_multiplier 1.
-const LeaderFor = 3 * time.Second
+const MaxViewAge = 3 * time.Second
 
 var errStarted = errors.New("consul publisher was run before")
 
@@ -56,7 +56,7 @@ func (v *View) Of(edge string) *failover.Reported {
 type Status struct {
 	// Registered says that the agent took the entry and answered since.
 	Registered bool
-	// Leader says that one confirmed the view within [LeaderFor].
+	// Leader says that one confirmed the view within [MaxViewAge].
 	Leader bool
 	// Confirmed is [View].Confirmed of the last view.
 	Confirmed time.Time
@@ -173,7 +173,7 @@ func (p *Publisher) Status() Status {
 }
 
 func (p *Publisher) confirmedLocked() bool {
-	return !p.view.Confirmed.IsZero() && time.Since(p.view.Confirmed) <= LeaderFor
+	return !p.view.Confirmed.IsZero() && time.Since(p.view.Confirmed) <= MaxViewAge
 }
 
 // Run registers the entry, keeps it as [Publisher.Set] says and watches those

@@ -69,7 +69,7 @@ func TestEntryFollowsDecisions(t *testing.T) {
 	a.sees("edge-1", failover.MaxWeight, true)
 	until(t, "all is well", func() bool {
 		s := a.Status()
-		return s.Registered && s.Leader && s.Error == "" && time.Since(s.Confirmed) <= LeaderFor
+		return s.Registered && s.Leader && s.Error == "" && time.Since(s.Confirmed) <= MaxViewAge
 	})
 	if err := a.Run(t.Context()); !errors.Is(err, errStarted) {
 		t.Errorf("a second Run: %v, want %v", err, errStarted)
