@@ -111,7 +111,7 @@ groups:
           description: "grayfed get federation says what is wrong. An edge with an invalid edge.yaml does not start again."
 
       - alert: GrayfedCertificateExpires
-        expr: grayfed_certificate_expiry_seconds - time() < 7 * 86400
+        expr: grayfed_certificate_expiration_timestamp_seconds - time() < 7 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -119,7 +119,7 @@ groups:
           description: "Replace the file: the edge uses the new one within a second."
 
       - alert: GrayfedCertificateExpires
-        expr: grayfed_certificate_expiry_seconds - time() < 86400
+        expr: grayfed_certificate_expiration_timestamp_seconds - time() < 86400
         for: 10m
         labels: { severity: critical }
         annotations:

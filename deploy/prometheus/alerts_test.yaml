@@ -25,7 +25,7 @@ tests:
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az1"}', values: 0x240 }
       - { series: 'grayfed_config_valid{job="grayfed", instance="az1"}', values: 1x240 }
       - { series: 'grayfed_certificates_stale{job="grayfed", instance="az1", name="admin"}', values: 0x240 }
-      - { series: 'grayfed_certificate_expiry_seconds{job="grayfed", instance="az1", file="edge.crt"}', values: 864000x240 }
+      - { series: 'grayfed_certificate_expiration_timestamp_seconds{job="grayfed", instance="az1", file="edge.crt"}', values: 864000x240 }
       - { series: 'grayfed_panics_recovered_total{job="grayfed", instance="az1", component="gateway"}', values: 3x240 }
       - { series: 'grayfed_requests_total{job="grayfed", instance="az1", route="busy", code="2xx"}', values: 0+1000x240 }
       - { series: 'grayfed_requests_total{job="grayfed", instance="az1", route="busy", code="5xx"}', values: 0+10x240 }
@@ -89,8 +89,8 @@ tests:
   - name: a certificate that expires in six days is a warning, one that expires today is critical too
     interval: 1m
     input_series:
-      - { series: 'grayfed_certificate_expiry_seconds{job="grayfed", instance="az1", file="soon.crt"}', values: 518400x120 }
-      - { series: 'grayfed_certificate_expiry_seconds{job="grayfed", instance="az1", file="today.crt"}', values: 43200x120 }
+      - { series: 'grayfed_certificate_expiration_timestamp_seconds{job="grayfed", instance="az1", file="soon.crt"}', values: 518400x120 }
+      - { series: 'grayfed_certificate_expiration_timestamp_seconds{job="grayfed", instance="az1", file="today.crt"}', values: 43200x120 }
     promql_expr_test:
       - expr: sum by (file, severity) (ALERTS{alertname="GrayfedCertificateExpires", alertstate="firing"})
         eval_time: 2h

@@ -20,7 +20,7 @@ func newMetrics(reg prometheus.Registerer, name string, pairs []*pair) (*metrics
 	var collectors []prometheus.Collector
 	for _, p := range pairs {
 		collectors = append(collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "grayfed_certificate_expiry_seconds", Help: "Unix time after which a certificate in use is not valid any more.",
+			Name: "grayfed_certificate_expiration_timestamp_seconds", Help: "Unix time after which a certificate in use is not valid any more.",
 			ConstLabels: prometheus.Labels{"name": name, "file": p.files[0]},
 		}, func() float64 { return float64(p.notAfter.Load()) }))
 	}

@@ -239,7 +239,7 @@ func TestCertificateIsReplaced(t *testing.T) {
 		if got := serial(t, s, a); got != wantSerial {
 			t.Errorf("%s: certificate %d is served, want %d", what, got, wantSerial)
 		}
-		if got := gathered(t, reg, "grayfed_certificate_expiry_seconds", "file", pair.CertFile); got != float64(expires.Unix()) {
+		if got := gathered(t, reg, "grayfed_certificate_expiration_timestamp_seconds", "file", pair.CertFile); got != float64(expires.Unix()) {
 			t.Errorf("%s: expiry %f, want %d", what, got, expires.Unix())
 		}
 		for result, want := range map[string]float64{"applied": applied, "refused": refused} {

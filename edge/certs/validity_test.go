@@ -124,7 +124,7 @@ func TestCertificateOutOfItsTime(t *testing.T) {
 					t.Errorf("certificate %d is in force, want %d", got, want)
 				}
 				expiry := base.Add(time.Duration(span.until) * time.Hour).Unix()
-				if got := gathered(t, reg, "grayfed_certificate_expiry_seconds", "name", "kept"); got != float64(expiry) {
+				if got := gathered(t, reg, "grayfed_certificate_expiration_timestamp_seconds", "name", "kept"); got != float64(expiry) {
 					t.Errorf("expiry %f, want %d", got, expiry)
 				}
 				for result, want := range map[string]float64{"applied": applied, "refused": c.refused} {
