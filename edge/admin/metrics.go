@@ -37,7 +37,7 @@ func newMetrics(reg prometheus.Registerer, s *Server) (*metrics, error) {
 			prometheus.GaugeOpts{Name: "grayfed_admin_connections", Help: "Open connections of the API's listeners."},
 			func() float64 { return s.sum(func(l *listener) float64 { return float64(l.Stats().Open) }) }),
 		prometheus.NewCounterFunc(
-			prometheus.CounterOpts{Name: "grayfed_admin_connections_refused_total", Help: "Connections of the API's listeners closed at a limit."},
+			prometheus.CounterOpts{Name: "grayfed_admin_connections_rejected_total", Help: "Connections of the API's listeners closed at a limit."},
 			func() float64 { return s.sum(func(l *listener) float64 { return float64(l.refused()) }) }),
 	} {
 		if err := reg.Register(c); err != nil {
