@@ -25,7 +25,7 @@ func newMetrics(reg prometheus.Registerer, s *Server) (*metrics, error) {
 	for _, c := range []prometheus.Collector{
 		m.requests,
 		prometheus.NewGaugeFunc(
-			prometheus.GaugeOpts{Name: "grayfed_admin_event_readers", Help: "Open streams of events."},
+			prometheus.GaugeOpts{Name: "grayfed_admin_event_subscribers", Help: "Open streams of events."},
 			func() float64 { return float64(events.readers.Load()) }),
 		prometheus.NewCounterFunc(
 			prometheus.CounterOpts{Name: "grayfed_admin_events_total", Help: "Events published."},
