@@ -160,7 +160,7 @@ func (e *Edge) certificates() []api.Certificate {
 	var list []api.Certificate
 	for _, store := range stores {
 		for _, c := range store.Status() {
-			list = append(list, api.Certificate{Listener: store.Name(), File: c.CertFile, NotAfter: c.NotAfter, Error: c.Refused})
+			list = append(list, api.Certificate{Listener: store.Name(), File: c.CertFile, NotAfter: c.NotAfter, Error: c.Rejected})
 		}
 	}
 	return list

@@ -8,8 +8,8 @@ import (
 
 // metrics counts what became of changed files.
 type metrics struct {
-	applied, refused atomic.Uint64
-	stale            atomic.Int64
+	applied, rejected atomic.Uint64
+	stale             atomic.Int64
 }
 
 func newMetrics(reg prometheus.Registerer, name string, pairs []*pair) (*metrics, error) {
@@ -24,10 +24,10 @@ func newMetrics(reg prometheus.Registerer, name string, pairs []*pair) (*metrics
 			ConstLabels: prometheus.Labels{"name": name, "file": p.files[0]},
 		}, func() float64 { return float64(p.notAfter.Load()) }))
 	}
-	for result, v := range map[string]*atomic.Uint64{"applied": &m.applied, "refused": &m.refused} {
+	for outcome, v := range map[string]*atomic.Uint64{"applied": &m.applied, "rejected": &m.rejected} {
 		collectors = append(collectors, prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "grayfed_certificate_reloads_total", Help: "Changes of certificate files that were put in force or refused.",
-			ConstLabels: prometheus.Labels{"name": name, "result": result},
+			Name: "grayfed_certificate_reloads_total", Help: "Changes of certificate files that were put in force or rejected.",
+			ConstLabels: prometheus.Labels{"name": name, "outcome": outcome},
 		}, func() float64 { return float64(v.Load()) }))
 	}
 	collectors = append(collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -184,9 +184,9 @@ func (s *Store) Name() string { return s.opts.Name }
 type Status struct {
 	CertFile string
 	NotAfter time.Time // of the certificate in force, to the second
-	// Refused is why the content of its files is not in force, and an earlier
+	// Rejected is why the content of its files is not in force, and an earlier
 	// one is; empty when it is.
-	Refused string
+	Rejected string
 }
 
 // Status tells of every pair, in the order of Options.Pairs.
@@ -194,8 +194,8 @@ func (s *Store) Status() []Status {
 	list := make([]Status, len(s.pairs))
 	for i, p := range s.pairs {
 		list[i] = Status{CertFile: p.files[0], NotAfter: time.Unix(p.notAfter.Load(), 0).UTC()}
-		if refused := p.refused.Load(); refused != nil {
-			list[i].Refused = *refused
+		if rejected := p.rejected.Load(); rejected != nil {
+			list[i].Rejected = *rejected
 		}
 	}
 	return list
@@ -267,7 +267,7 @@ func (t *tally) add(changed bool, err error) {
 		t.changed = true
 	}
 	if err != nil {
-		t.metrics.refused.Add(1)
+		t.metrics.rejected.Add(1)
 		t.log.Error("new certificate files cannot be used, the earlier ones stay in force", "name", t.name, "error", err)
 	}
 }
@@ -277,7 +277,7 @@ func (t *tally) pair(p *pair, now time.Time) {
 	t.add(changed, err)
 	t.stale(p.failure)
 	failure := p.failure
-	p.refused.Store(&failure)
+	p.rejected.Store(&failure)
 	if changed {
 		p.warn(t.log, t.name)
 	}

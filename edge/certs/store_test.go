@@ -125,7 +125,7 @@ func TestVersionsSuitesAndProtocols(t *testing.T) {
 		max       uint16
 		suites    []uint16
 		protocols []string
-		version   uint16 // 0: refused
+		version   uint16 // 0: rejected
 		protocol  string
 	}{
 		{"1.1", tls.VersionTLS11, nil, nil, 0, ""},
@@ -234,7 +234,7 @@ func TestCertificateIsReplaced(t *testing.T) {
 	var lines bytes.Buffer
 	s := newStore(t, Options{Name: "public", Pairs: []Pair{pair}, Registerer: reg, Log: slog.New(slog.NewTextHandler(&lines, nil))})
 	config := s.Config()
-	expect := func(what string, wantSerial int64, expires time.Time, applied, refused, stale float64) {
+	expect := func(what string, wantSerial int64, expires time.Time, applied, rejected, stale float64) {
 		t.Helper()
 		if got := serial(t, s, a); got != wantSerial {
 			t.Errorf("%s: certificate %d is served, want %d", what, got, wantSerial)
@@ -242,9 +242,9 @@ func TestCertificateIsReplaced(t *testing.T) {
 		if got := gathered(t, reg, "grayfed_certificate_expiration_timestamp_seconds", "file", pair.CertFile); got != float64(expires.Unix()) {
 			t.Errorf("%s: expiry %f, want %d", what, got, expires.Unix())
 		}
-		for result, want := range map[string]float64{"applied": applied, "refused": refused} {
-			if got := gathered(t, reg, "grayfed_certificate_reloads_total", "result", result); got != want {
-				t.Errorf("%s: %f reloads %s, want %f", what, got, result, want)
+		for outcome, want := range map[string]float64{"applied": applied, "rejected": rejected} {
+			if got := gathered(t, reg, "grayfed_certificate_reloads_total", "outcome", outcome); got != want {
+				t.Errorf("%s: %f reloads %s, want %f", what, got, outcome, want)
 			}
 		}
 		if got := gathered(t, reg, "grayfed_certificates_stale", "name", "public"); got != stale {
@@ -263,7 +263,7 @@ func TestCertificateIsReplaced(t *testing.T) {
 		t.Error("the configuration is another one: tickets are lost")
 	}
 
-	// A certificate without its key is refused, and said once.
+	// A certificate without its key is rejected, and said once.
 	replace(t, pair.CertFile, first.cert)
 	for range 5 {
 		s.Reload()

@@ -75,23 +75,23 @@ func TestCertificateOutOfItsTime(t *testing.T) {
 		inForce, next span
 		later         int // hours that pass after the change
 		taken         bool
-		refused       float64 // reloads
+		rejected      float64 // reloads
 		warnings      int
 	}{
 		"valid for valid":                    {inForce: span{-1, 5}, next: span{-1, 2}, taken: true},
-		"expired for valid":                  {inForce: span{-1, 5}, next: span{-9, -1}, refused: 1},
-		"future for valid":                   {inForce: span{-1, 5}, next: span{1, 9}, refused: 1},
-		"future for valid, in its time":      {inForce: span{-1, 5}, next: span{1, 9}, later: 2, taken: true, refused: 1},
-		"future for valid, that expires":     {inForce: span{-1, 5}, next: span{7, 9}, later: 6, taken: true, refused: 1, warnings: 1},
-		"expired for valid, that expires":    {inForce: span{-1, 5}, next: span{-9, -1}, later: 6, refused: 1},
+		"expired for valid":                  {inForce: span{-1, 5}, next: span{-9, -1}, rejected: 1},
+		"future for valid":                   {inForce: span{-1, 5}, next: span{1, 9}, rejected: 1},
+		"future for valid, in its time":      {inForce: span{-1, 5}, next: span{1, 9}, later: 2, taken: true, rejected: 1},
+		"future for valid, that expires":     {inForce: span{-1, 5}, next: span{7, 9}, later: 6, taken: true, rejected: 1, warnings: 1},
+		"expired for valid, that expires":    {inForce: span{-1, 5}, next: span{-9, -1}, later: 6, rejected: 1},
 		"valid for expired":                  {inForce: span{-9, -2}, next: span{-1, 5}, taken: true, warnings: 1},
 		"future for expired":                 {inForce: span{-9, -2}, next: span{1, 5}, taken: true, warnings: 2},
 		"expired for longer expired":         {inForce: span{-9, -2}, next: span{-9, -1}, taken: true, warnings: 2},
-		"longer expired for expired":         {inForce: span{-9, -2}, next: span{-9, -3}, refused: 1, warnings: 1},
-		"expired for future":                 {inForce: span{1, 5}, next: span{-9, -1}, refused: 1, warnings: 1},
+		"longer expired for expired":         {inForce: span{-9, -2}, next: span{-9, -3}, rejected: 1, warnings: 1},
+		"expired for future":                 {inForce: span{1, 5}, next: span{-9, -1}, rejected: 1, warnings: 1},
 		"valid for future, though for less":  {inForce: span{1, 5}, next: span{-1, 2}, taken: true, warnings: 1},
-		"sooner future for future, refused":  {inForce: span{3, 9}, next: span{1, 5}, refused: 1, warnings: 1},
-		"sooner future for future, it comes": {inForce: span{3, 9}, next: span{1, 5}, later: 2, taken: true, refused: 1, warnings: 1},
+		"sooner future for future, rejected": {inForce: span{3, 9}, next: span{1, 5}, rejected: 1, warnings: 1},
+		"sooner future for future, it comes": {inForce: span{3, 9}, next: span{1, 5}, later: 2, taken: true, rejected: 1, warnings: 1},
 	} {
 		for kept, start := range map[string]keep{
 			"listener": keepStore, "client": keepClient, "listener of old files": aged(keepStore), "client of old files": aged(keepClient),
@@ -127,37 +127,37 @@ func TestCertificateOutOfItsTime(t *testing.T) {
 				if got := gathered(t, reg, "grayfed_certificate_expiration_timestamp_seconds", "name", "kept"); got != float64(expiry) {
 					t.Errorf("expiry %f, want %d", got, expiry)
 				}
-				for result, want := range map[string]float64{"applied": applied, "refused": c.refused} {
-					if got := gathered(t, reg, "grayfed_certificate_reloads_total", "result", result); got != want {
-						t.Errorf("%f reloads %s, want %f", got, result, want)
+				for outcome, want := range map[string]float64{"applied": applied, "rejected": c.rejected} {
+					if got := gathered(t, reg, "grayfed_certificate_reloads_total", "outcome", outcome); got != want {
+						t.Errorf("%f reloads %s, want %f", got, outcome, want)
 					}
 				}
 				if got := gathered(t, reg, "grayfed_certificates_stale", "name", "kept"); got != stale {
 					t.Errorf("%f are stale, want %f", got, stale)
 				}
 				errors, warnings := strings.Count(lines.String(), "level=ERROR"), strings.Count(lines.String(), "level=WARN")
-				if errors != int(c.refused) || warnings != c.warnings {
-					t.Errorf("%d errors and %d warnings, want %f and %d:\n%s", errors, warnings, c.refused, c.warnings, &lines)
+				if errors != int(c.rejected) || warnings != c.warnings {
+					t.Errorf("%d errors and %d warnings, want %f and %d:\n%s", errors, warnings, c.rejected, c.warnings, &lines)
 				}
 			})
 		}
 	}
 }
 
-// TestRefusedCertificateIsForgotten: what is no longer there is not taken, and
+// TestRejectedCertificateIsForgotten: what is no longer there is not taken, and
 // the one in force may be put back.
-func TestRefusedCertificateIsForgotten(t *testing.T) {
+func TestRejectedCertificateIsForgotten(t *testing.T) {
 	a, dir, now := newAuthority(t, "ca"), t.TempDir(), time.Now()
 	good := a.issue(1, ellipticKey(t), "x.test")
 	files := good.write(t, dir, "x")
 	reg := prometheus.NewRegistry()
 	s := newStore(t, Options{Name: "kept", Pairs: []Pair{files}, Now: func() time.Time { return now }, Registerer: reg})
-	status := func(refused string) {
+	status := func(rejected string) {
 		t.Helper()
 		got := s.Status()
 		if len(got) != 1 || got[0].CertFile != files.CertFile || !got[0].NotAfter.Equal(good.notAfter.Truncate(time.Second)) ||
-			!strings.Contains(got[0].Refused, refused) || refused == "" && got[0].Refused != "" {
-			t.Errorf("status %+v, want one that is refused for %q", got, refused)
+			!strings.Contains(got[0].Rejected, rejected) || rejected == "" && got[0].Rejected != "" {
+			t.Errorf("status %+v, want one that is rejected for %q", got, rejected)
 		}
 	}
 	status("")
