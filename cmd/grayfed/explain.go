@@ -134,8 +134,8 @@ func explainTable(request api.ExplainRequest, e *api.Explanation, out io.Writer)
 	var rows [][]string
 	for _, s := range e.Steps {
 		why := s.Why
-		if s.Lost {
-			why = strings.TrimPrefix(why+"; zone is lost", "; ")
+		if s.Demoted {
+			why = strings.TrimPrefix(why+"; zone is demoted", "; ")
 		}
 		rows = append(rows, []string{
 			s.Rung, s.Subset, s.Zone, fmt.Sprintf("%.4g%%", s.SharePercent),

@@ -74,7 +74,7 @@ var explanation = api.Explanation{
 	Steps: []api.Step{
 		{Rung: "canary-here", Subset: "v2-beta", Zone: "az1", Registered: 2, Draining: 1, Unhealthy: 1, Why: "1 drains, 1 is unhealthy"},
 		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az2", SharePercent: 66.6666, Registered: 2, Usable: 1, Full: 1, Through: "edge-2", Why: "selected"},
-		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az3", SharePercent: 33.3333, Registered: 1, Lost: true},
+		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az3", SharePercent: 33.3333, Registered: 1, Demoted: true},
 		{Rung: "baseline-here", Subset: "baseline", Zone: "az1", Registered: 1, Usable: 1, Why: "not reached"},
 	},
 	Next: []api.Candidate{

@@ -89,8 +89,8 @@ type Step struct {
 	// Through is the edge that requests would go through; empty: directly, or
 	// not at all.
 	Through string `json:"through,omitempty"`
-	// Lost: all edges of the zone are dead and an instance there failed.
-	Lost bool `json:"lost"`
+	// Demoted: all edges of the zone are dead and an instance there failed.
+	Demoted bool `json:"demoted"`
 	// Why it was selected or skipped, for people.
 	Why string `json:"why"`
 }

@@ -26,7 +26,7 @@ steps:
     draining: 1
     unhealthy: 1
     full: 0
-    lost: false
+    demoted: false
     why: 1 drains, 1 is unhealthy
   - rung: canary-elsewhere
     subset: v2-beta
@@ -38,7 +38,7 @@ steps:
     unhealthy: 0
     full: 1
     through: edge-2
-    lost: false
+    demoted: false
     why: selected
   - rung: canary-elsewhere
     subset: v2-beta
@@ -49,7 +49,7 @@ steps:
     draining: 0
     unhealthy: 0
     full: 0
-    lost: true
+    demoted: true
     why: ""
   - rung: baseline-here
     subset: baseline
@@ -60,7 +60,7 @@ steps:
     draining: 0
     unhealthy: 0
     full: 0
-    lost: false
+    demoted: false
     why: not reached
 next:
   - id: az1-v1
