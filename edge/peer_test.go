@@ -143,14 +143,14 @@ func TestSpillThroughAnotherEdge(t *testing.T) {
 	az1.logs(t, id, `"client":"127.0.0.9"`, `"through_edge":"az2-edge"`, `"upstream":"canary"`, `"zone":"az2"`, `"rung":"canary-elsewhere"`)
 
 	x, err := az1.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1", Tag: "v2-beta"})
-	if err != nil || x.Endpoint == nil || x.Endpoint.Through != "az2-edge" || x.Steps[1].Through != "az2-edge" || !strings.Contains(x.Steps[1].Why, "through edge az2-edge") {
+	if err != nil || x.Endpoint == nil || x.Endpoint.Through != "az2-edge" || x.Steps[1].Through != "az2-edge" || !strings.Contains(x.Steps[1].Reason, "through edge az2-edge") {
 		t.Errorf("explained as %s, %v", toJSON(x), err)
 	}
 	// The twin: with that edge there is no way, and explain says so.
 	az2.stop()
 	eventually(t, "the way is known to be gone", func() error {
 		x, err := az1.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1", Tag: "v2-beta"})
-		if err != nil || x.Endpoint != nil || x.Steps[1].Unreachable != 1 || !strings.Contains(x.Steps[1].Why, "no living edge of their zone") {
+		if err != nil || x.Endpoint != nil || x.Steps[1].Unreachable != 1 || !strings.Contains(x.Steps[1].Reason, "no living edge of their zone") {
 			return fmt.Errorf("explained as %s, %w", toJSON(x), err)
 		}
 		return nil

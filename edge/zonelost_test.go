@@ -137,7 +137,7 @@ func TestEjectionsAreTold(t *testing.T) {
 	e.told(place, "ejected", ejected(api.EventInstanceEjected))
 	eventually(t, "explained", func() error {
 		x, err := e.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1"})
-		if err == nil && !strings.HasSuffix(x.Steps[0].Why, "1 unhealthy; u1: GET /healthz: 500") {
+		if err == nil && !strings.HasSuffix(x.Steps[0].Reason, "1 unhealthy; u1: GET /healthz: 500") {
 			err = fmt.Errorf("explained as %s", toJSON(x))
 		}
 		return err

@@ -21,7 +21,7 @@ func newExplainCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "explain PATH",
 		Short: "Show how an edge decides on a request",
-		Long: `Asks an edge what would become of a request, and why: the route, the release, the
+		Long: `Asks an edge what would become of a request, and reason: the route, the release, the
 instance that it would go to, the path and host that it would see there, and each rung of the ladder with what made it
 selected or skipped. The request is sent nowhere.`,
 		Example: `  grayfed explain /api/v1/users/42 --release-tag v2-beta
@@ -133,7 +133,7 @@ func explainTable(request api.ExplainRequest, e *api.Explanation, out io.Writer)
 	}
 	var rows [][]string
 	for _, s := range e.Steps {
-		why := s.Why
+		why := s.Reason
 		if s.Demoted {
 			why = strings.TrimPrefix(why+"; zone is demoted", "; ")
 		}
@@ -142,7 +142,7 @@ func explainTable(request api.ExplainRequest, e *api.Explanation, out io.Writer)
 			fmt.Sprintf("%d of %d", s.Usable, s.Registered), why,
 		})
 	}
-	return writeTable(out, []string{"RUNG", "SUBSET", "ZONE", "SHARE", "USABLE", "WHY"}, rows, "")
+	return writeTable(out, []string{"RUNG", "SUBSET", "ZONE", "SHARE", "USABLE", "REASON"}, rows, "")
 }
 
 // verdict is what becomes of the request, in a few words.

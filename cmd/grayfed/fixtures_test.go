@@ -72,10 +72,10 @@ var explanation = api.Explanation{
 	Path: "/api/v1/users/42", UpstreamPath: "/users/42", UpstreamHost: "users.internal",
 	Endpoint: &api.Candidate{ID: "az2-v2-beta", Zone: "az2", Address: "10.0.1.2:8080", Version: "v2-beta", Rung: "canary-elsewhere", Through: "edge-2"},
 	Steps: []api.Step{
-		{Rung: "canary-here", Subset: "v2-beta", Zone: "az1", Registered: 2, Draining: 1, Unhealthy: 1, Why: "1 drains, 1 is unhealthy"},
-		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az2", SharePercent: 66.6666, Registered: 2, Usable: 1, Full: 1, Through: "edge-2", Why: "selected"},
+		{Rung: "canary-here", Subset: "v2-beta", Zone: "az1", Registered: 2, Draining: 1, Unhealthy: 1, Reason: "1 drains, 1 is unhealthy"},
+		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az2", SharePercent: 66.6666, Registered: 2, Usable: 1, Full: 1, Through: "edge-2", Reason: "selected"},
 		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az3", SharePercent: 33.3333, Registered: 1, Demoted: true},
-		{Rung: "baseline-here", Subset: "baseline", Zone: "az1", Registered: 1, Usable: 1, Why: "not reached"},
+		{Rung: "baseline-here", Subset: "baseline", Zone: "az1", Registered: 1, Usable: 1, Reason: "not reached"},
 	},
 	Next: []api.Candidate{
 		{ID: "az1-v1", Zone: "az1", Address: "10.0.0.1:8080", Version: "v1", Rung: "baseline-here"},

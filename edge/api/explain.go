@@ -92,7 +92,7 @@ type Step struct {
 	// Demoted: all edges of the zone are dead and an instance there failed.
 	Demoted bool `json:"demoted"`
 	// Why it was selected or skipped, for people.
-	Why string `json:"why"`
+	Reason string `json:"reason"`
 }
 
 // Candidate is an endpoint.

@@ -27,7 +27,7 @@ steps:
     unhealthy: 1
     full: 0
     demoted: false
-    why: 1 drains, 1 is unhealthy
+    reason: 1 drains, 1 is unhealthy
   - rung: canary-elsewhere
     subset: v2-beta
     zone: az2
@@ -39,7 +39,7 @@ steps:
     full: 1
     through: edge-2
     demoted: false
-    why: selected
+    reason: selected
   - rung: canary-elsewhere
     subset: v2-beta
     zone: az3
@@ -50,7 +50,7 @@ steps:
     unhealthy: 0
     full: 0
     demoted: true
-    why: ""
+    reason: ""
   - rung: baseline-here
     subset: baseline
     zone: az1
@@ -61,7 +61,7 @@ steps:
     unhealthy: 0
     full: 0
     demoted: false
-    why: not reached
+    reason: not reached
 next:
   - id: az1-v1
     zone: az1
