@@ -87,7 +87,7 @@ func explainTable(request api.ExplainRequest, e *api.Explanation, out io.Writer)
 	var text strings.Builder
 	fmt.Fprintf(&text, "%s %s", request.Method, request.Path)
 	if request.Tag != "" {
-		fmt.Fprintf(&text, ", tag %s", request.Tag)
+		fmt.Fprintf(&text, ", release tag %s", request.Tag)
 	}
 	text.WriteString("\n  " + verdict(e) + "\n")
 	upstream := e.UpstreamPath

@@ -69,7 +69,7 @@ func validateExplain(r *api.ExplainRequest) error {
 		}
 	}
 	if !isFieldValue(r.Tag) {
-		bad("tag", federation.Quote(r.Tag), "what a header field can hold")
+		bad("release_tag", federation.Quote(r.Tag), "what a header field can hold")
 	}
 	if r.ClientIP != "" {
 		if ip, err := netip.ParseAddr(r.ClientIP); err != nil || ip.Zone() != "" {
@@ -89,7 +89,7 @@ func validateExplain(r *api.ExplainRequest) error {
 		case seen[lower]:
 			bad("headers."+shorten(lower), "the name again", "each name once, in any letter case")
 		case lower == "x-release-tag" && r.Tag != "":
-			bad("tag", federation.Quote(r.Tag)+" and the header x-release-tag", "one of the two")
+			bad("release_tag", federation.Quote(r.Tag)+" and the header x-release-tag", "one of the two")
 		case !isFieldValue(value):
 			bad("headers."+shorten(lower), federation.Quote(value), "what a header field can hold")
 		}

@@ -66,11 +66,11 @@ func TestRequests(t *testing.T) {
 			_, err := c.Update(ctx, key, federation.InstanceUpdate{Weight: new(0)}, WriteOptions{IfMatch: 8})
 			return err
 		},
-		"GET /v1/releases":                         func() error { _, err := c.Releases(ctx); return err },
-		"GET /v1/releases/v2-beta":                 func() error { _, err := c.Release(ctx, "v2-beta"); return err },
-		"GET /v1/routes":                           func() error { _, err := c.Routes(ctx); return err },
-		"GET /readyz":                              func() error { return c.Ready(ctx) },
-		`POST /v1/explain {"path":"/","tag":"v2"}`: func() error { _, err := c.Explain(ctx, ExplainRequest{Path: "/", Tag: "v2"}); return err },
+		"GET /v1/releases":         func() error { _, err := c.Releases(ctx); return err },
+		"GET /v1/releases/v2-beta": func() error { _, err := c.Release(ctx, "v2-beta"); return err },
+		"GET /v1/routes":           func() error { _, err := c.Routes(ctx); return err },
+		"GET /readyz":              func() error { return c.Ready(ctx) },
+		`POST /v1/explain {"path":"/","release_tag":"v2"}`: func() error { _, err := c.Explain(ctx, ExplainRequest{Path: "/", Tag: "v2"}); return err },
 		"PUT " + instance + ` "9" {"zone":"az1","address":"10.0.0.7:80"}`: func() error {
 			stored, err := c.Register(ctx, key, Registration{Zone: "az1", Address: "10.0.0.7:80"}, WriteOptions{IfMatch: 9})
 			if err == nil && stored.Revision != 42 {

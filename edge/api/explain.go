@@ -11,7 +11,7 @@ type ExplainRequest struct {
 	// Headers are the request's, one value a name.
 	Headers map[string]string `json:"headers,omitempty"`
 	// Tag is the value of x-release-tag; not together with that header.
-	Tag string `json:"tag,omitempty"`
+	Tag string `json:"release_tag,omitempty"`
 	// ClientIP is whom it comes from: decides `tags: trusted`; empty: an
 	// untrusted client.
 	ClientIP string `json:"client_ip,omitempty"`
