@@ -212,7 +212,7 @@ func apiRoute(r *config.Route) api.Route {
 func (e *Edge) instanceEvent(ev registry.Event) {
 	told := api.Event{
 		Type: api.EventType("instance." + string(ev.Kind)), Time: ev.Time.UTC(),
-		Service: ev.Service, Instance: ev.ID, Owner: ev.Owner, Previous: ev.Previous, Revision: ev.Revision,
+		Service: ev.Service, Instance: ev.ID, Owner: ev.Owner, PreviousOwner: ev.Previous, Revision: ev.Revision,
 	}
 	if !ev.Stamp.IsZero() {
 		told.Stamp = &ev.Stamp

@@ -87,7 +87,7 @@ var explanation = api.Explanation{
 }
 
 var theEvents = api.Events{Events: []api.Event{
-	{ID: "a-1", Type: api.EventInstanceAdopted, Time: time.Date(2026, 1, 2, 3, 4, 5, 600, time.UTC), Service: "user-service", Instance: "az2-v1", Owner: "az1-edge", Previous: "az2-edge"},
+	{ID: "a-1", Type: api.EventInstanceAdopted, Time: time.Date(2026, 1, 2, 3, 4, 5, 600, time.UTC), Service: "user-service", Instance: "az2-v1", Owner: "az1-edge", PreviousOwner: "az2-edge"},
 	{ID: "a-2", Type: api.EventInstanceEjected, Time: time.Date(2026, 1, 2, 3, 4, 6, 0, time.UTC), Service: "user-service", Instance: "az1-v1", Detail: "GET /healthz: 404"},
 	{ID: "a-3", Type: api.EventEdge, Time: time.Date(2026, 1, 2, 3, 4, 7, 0, time.UTC), Edge: "az2-edge", Zone: "az2", Status: "dead"},
 	{ID: "a-4", Type: api.EventZoneDemoted, Time: time.Date(2026, 1, 2, 3, 4, 7, 0, time.UTC), Zone: "az2"},

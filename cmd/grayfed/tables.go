@@ -192,8 +192,8 @@ func eventsTable(list *api.Events, out io.Writer) error {
 		if e.Status != "" {
 			facts = append(facts, e.Status)
 		}
-		if e.Previous != "" {
-			facts = append(facts, "from "+e.Previous+" to "+e.Owner)
+		if e.PreviousOwner != "" {
+			facts = append(facts, "from "+e.PreviousOwner+" to "+e.Owner)
 		}
 		if e.Detail != "" {
 			facts = append(facts, e.Detail)

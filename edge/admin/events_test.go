@@ -108,7 +108,7 @@ func TestEventsAreStreamed(t *testing.T) {
 	// The reader's place is taken after it was counted: repeat until it hears.
 	var first api.Event
 	eventually(t, func() error {
-		r.events.Publish(api.Event{Type: api.EventInstanceAdopted, Service: "s", Instance: "i", Owner: "az2-edge", Previous: "az1-edge"})
+		r.events.Publish(api.Event{Type: api.EventInstanceAdopted, Service: "s", Instance: "i", Owner: "az2-edge", PreviousOwner: "az1-edge"})
 		select {
 		case first = <-got:
 			return nil
@@ -116,7 +116,7 @@ func TestEventsAreStreamed(t *testing.T) {
 			return fmt.Errorf("no event")
 		}
 	})
-	if first.Type != api.EventInstanceAdopted || first.Owner != "az2-edge" || first.Previous != "az1-edge" || first.ID == "" || first.Time.IsZero() {
+	if first.Type != api.EventInstanceAdopted || first.Owner != "az2-edge" || first.PreviousOwner != "az1-edge" || first.ID == "" || first.Time.IsZero() {
 		t.Errorf("first event %+v", first)
 	}
 	cancel()

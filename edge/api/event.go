@@ -76,9 +76,9 @@ type Event struct {
 	Edge   string `json:"edge,omitempty"`
 	Zone   string `json:"zone,omitempty"`
 	Status string `json:"status,omitempty"`
-	// Owner owns the instance after it, Previous before, when that differs.
-	Owner    string `json:"owner,omitempty"`
-	Previous string `json:"previous,omitempty"`
+	// Owner owns the instance after it, PreviousOwner before, when that differs.
+	Owner         string `json:"owner,omitempty"`
+	PreviousOwner string `json:"previous_owner,omitempty"`
 	// Revision is etcd's of the write that stands.
 	Revision int64 `json:"revision,omitempty"`
 	// Stamp is that of the write told of, By that of the write that won over it.

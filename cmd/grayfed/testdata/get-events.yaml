@@ -5,7 +5,7 @@ events:
     service: user-service
     instance: az2-v1
     owner: az1-edge
-    previous: az2-edge
+    previous_owner: az2-edge
   - id: a-2
     type: instance.ejected
     time: "2026-01-02T03:04:06Z"
