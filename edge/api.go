@@ -218,7 +218,7 @@ func (e *Edge) instanceEvent(ev registry.Event) {
 		told.Stamp = &ev.Stamp
 	}
 	if !ev.By.IsZero() {
-		told.By = &ev.By
+		told.SupersededBy = &ev.By
 	}
 	told.Detail = map[registry.EventKind]string{
 		registry.EventExpired:        "its heartbeats have ended",

@@ -81,9 +81,9 @@ type Event struct {
 	PreviousOwner string `json:"previous_owner,omitempty"`
 	// Revision is etcd's of the write that stands.
 	Revision int64 `json:"revision,omitempty"`
-	// Stamp is that of the write told of, By that of the write that won over it.
-	Stamp *federation.Stamp `json:"stamp,omitempty"`
-	By    *federation.Stamp `json:"by,omitempty"`
+	// Stamp is that of the write told of, SupersededBy that of the write that won over it.
+	Stamp        *federation.Stamp `json:"stamp,omitempty"`
+	SupersededBy *federation.Stamp `json:"superseded_by,omitempty"`
 	// Detail is more for people.
 	Detail string `json:"detail,omitempty"`
 }
