@@ -200,7 +200,7 @@ func eventsTable(list *api.Events, out io.Writer) error {
 		}
 		rows = append(rows, []string{e.Time.UTC().Format(time.RFC3339), string(e.Type), about, strings.Join(facts, ", ")})
 	}
-	return writeTable(out, []string{"TIME", "EVENT", "ABOUT", "DETAIL"}, rows, "nothing has happened since the edge started")
+	return writeTable(out, []string{"TIME", "EVENT", "OBJECT", "DETAIL"}, rows, "nothing has happened since the edge started")
 }
 
 func releasesTable(list *api.Releases, out io.Writer) error {
@@ -218,7 +218,7 @@ func releasesTable(list *api.Releases, out io.Writer) error {
 			})
 		}
 	}
-	head := []string{"RELEASE", "FALLBACK", "PAUSED", "SERVICE", "SELECTS", "USABLE", "ZONES"}
+	head := []string{"RELEASE", "FALLBACK", "PAUSED", "SERVICE", "SELECTOR", "USABLE", "ZONES"}
 	return writeTable(out, head, rows, "no release is declared")
 }
 
