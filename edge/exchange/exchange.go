@@ -88,7 +88,7 @@ type Response struct {
 	// Header is without framing and connection fields, as in Request.
 	Header Fields
 	// Body is nil when the response has none. One that ends at
-	// [Exchange.Deadline] also implements [Prolonger].
+	// [Exchange.Deadline] also implements [DeadlineSetter].
 	//
 	// The codec pulls it to io.EOF even if all announced bytes have come: until
 	// then the endpoint may still be at work, which Close would cancel. A response
@@ -172,10 +172,10 @@ type Restarter interface {
 	Restarts() bool
 }
 
-// Prolonger is a response body that ends at a deadline, which a handler may
+// DeadlineSetter is a response body that ends at a deadline, which a handler may
 // change before the body is pulled: an answer that turns out to be a stream
 // lasts as long as it has something to say.
-type Prolonger interface {
+type DeadlineSetter interface {
 	// SetDeadline replaces the exchange's deadline; the zero time is none.
 	SetDeadline(t time.Time)
 }
@@ -238,7 +238,7 @@ type Exchange struct {
 	Conn     *Conn
 	Timeouts Timeouts
 	// Deadline ends every wait of the exchange, up to the response's last byte;
-	// zero means none. Tunnels end it, and a [Prolonger] may get another one.
+	// zero means none. Tunnels end it, and a [DeadlineSetter] may get another one.
 	Deadline time.Time
 	// NewConn makes an HTTP/1 transport open a connection, because an idle one has
 	// failed the exchange and the others may be as dead.

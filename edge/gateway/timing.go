@@ -144,7 +144,7 @@ func (c *call) headCame(e *endpoint) {
 	}
 	if !c.hard.Equal(x.Deadline) {
 		x.Deadline = c.hard
-		if body, ok := x.Response.Body.(exchange.Prolonger); ok {
+		if body, ok := x.Response.Body.(exchange.DeadlineSetter); ok {
 			body.SetDeadline(c.hard)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 var (
-	_ exchange.Body      = (*call)(nil)
-	_ exchange.Prolonger = (*call)(nil)
-	_ exchange.Waiter    = (*call)(nil)
-	_ exchange.Releaser  = (*call)(nil)
+	_ exchange.Body           = (*call)(nil)
+	_ exchange.DeadlineSetter = (*call)(nil)
+	_ exchange.Waiter         = (*call)(nil)
+	_ exchange.Releaser       = (*call)(nil)
 )
 
 // Next implements [exchange.Body].
@@ -103,7 +103,7 @@ func (call *call) Close() error {
 	return nil
 }
 
-// SetDeadline implements [exchange.Prolonger].
+// SetDeadline implements [exchange.DeadlineSetter].
 func (call *call) SetDeadline(t time.Time) {
 	if call.c != nil {
 		call.deadline = call.t.eng.at(t)

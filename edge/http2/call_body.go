@@ -10,9 +10,9 @@ import (
 )
 
 var (
-	_ exchange.Body      = (*call)(nil)
-	_ exchange.Prolonger = (*call)(nil)
-	_ exchange.Waiter    = (*call)(nil)
+	_ exchange.Body           = (*call)(nil)
+	_ exchange.DeadlineSetter = (*call)(nil)
+	_ exchange.Waiter         = (*call)(nil)
 )
 
 // Next implements [exchange.Body].
@@ -83,7 +83,7 @@ func (call *call) Close() error {
 	return nil
 }
 
-// SetDeadline implements [exchange.Prolonger].
+// SetDeadline implements [exchange.DeadlineSetter].
 func (call *call) SetDeadline(t time.Time) {
 	if call.finished {
 		return
