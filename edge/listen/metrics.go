@@ -50,7 +50,7 @@ func (f *failures) register(reg prometheus.Registerer, name string) error {
 	} {
 		for _, c := range happens {
 			counter := prometheus.NewCounterFunc(prometheus.CounterOpts{
-				Name: "grayfed_listener_greeting_failures_total", Help: "Connections that ended before their first request could be read, by stage and reason.",
+				Name: "grayfed_listener_handshake_failures_total", Help: "Connections that ended before their first request could be read, by stage and reason.",
 				ConstLabels: prometheus.Labels{"listener": name, "stage": stages[s], "reason": causes[c]},
 			}, func() float64 { return float64(f[s][c].Load()) })
 			if err := reg.Register(counter); err != nil {
