@@ -145,7 +145,7 @@ func (d *data) mainListener() *listen.Listener { return d.listeners[0] }
 func (d *data) refused() uint64 {
 	refused := uint64(0)
 	for _, l := range d.listeners {
-		refused += l.Stats().Refused
+		refused += l.Stats().Rejected
 	}
 	return refused
 }

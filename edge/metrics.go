@@ -123,7 +123,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		sockets := e.data.listeners[n].Stats()
 		count(d.accepted, sockets.Accepted, l.Name)
 		count(d.acceptFailed, sockets.Failed, l.Name)
-		count(d.overLimit, sockets.Refused, l.Name)
+		count(d.overLimit, sockets.Rejected, l.Name)
 	}
 	if f := e.failover; f != nil {
 		p := f.picture()

@@ -78,7 +78,7 @@ func (e *Edge) openPeers(ctx context.Context, reg prometheus.Registerer) error {
 	if e.peering.codec, err = http2.NewServer(e.peerCodec()); err != nil {
 		return fmt.Errorf("http/2 codec for other edges: %w", err)
 	}
-	places := listen.NewPlaces(peerConnections, true)
+	places := listen.NewSlots(peerConnections, true)
 	e.peering.listener, err = listen.Open(ctx, listen.Options{
 		Name: "peer", Address: p.Address, MaxConnections: 2 * peerConnections, Gate: places,
 		HTTP1: noHTTP1{}, HTTP2: certified{e.peering.codec, places}, TLS: e.peering.store.Config(),
@@ -108,14 +108,14 @@ func (e *Edge) peerCodec() http2.Options {
 // with those of others any more.
 type certified struct {
 	codec  listen.Codec
-	places *listen.Places
+	places *listen.Slots
 }
 
 var _ listen.Codec = certified{}
 
 // ServeConn implements [listen.Codec].
 func (c certified) ServeConn(conn net.Conn, info exchange.Conn) {
-	if !c.places.Identify(info.ID, info.TLS.PeerCertificates[0].SerialNumber.String()) {
+	if !c.places.Authenticate(info.ID, info.TLS.PeerCertificates[0].SerialNumber.String()) {
 		_ = conn.Close() // the other edge has more than its part
 		return
 	}

@@ -195,7 +195,7 @@ func TestStrangersLeaveRoomForEdges(t *testing.T) {
 	})
 	address := az1.edge.peering.listener.Address().String()
 	var first net.Conn
-	for range listen.MaxStrangers + 1 {
+	for range listen.MaxUnauthenticated + 1 {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Fatal(err)

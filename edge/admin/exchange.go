@@ -17,7 +17,7 @@ import (
 // handler gives the codec's requests to a function that is written for net/http.
 type handler struct {
 	serve  func(*recorder, *http.Request)
-	places *listen.Places
+	places *listen.Slots
 	unsent *unsent
 }
 
@@ -35,7 +35,7 @@ func (h handler) Serve(x *exchange.Exchange) {
 		x.Response.Status, x.Response.CloseConnection = http.StatusBadRequest, true
 		return
 	}
-	w := &recorder{header: make(http.Header), identify: func(owner string) bool { return h.places.Identify(x.Conn.ID, owner) }}
+	w := &recorder{header: make(http.Header), identify: func(owner string) bool { return h.places.Authenticate(x.Conn.ID, owner) }}
 	// An idle connection keeps the stack that its last request needed. Handlers need a
 	// large one, so they have a goroutine of their own.
 	served := make(chan struct{})
@@ -52,7 +52,7 @@ func (h handler) Serve(x *exchange.Exchange) {
 
 // Done implements [exchange.Handler].
 func (h handler) Done(x *exchange.Exchange, _ error) {
-	h.places.Rest(x.Conn.ID)
+	h.places.SetIdle(x.Conn.ID)
 	h.unsent.leave(x.Conn.ID)
 	_ = x.Await(nil) // it fails only with something to wait for
 	if cancel, ok := x.State.(context.CancelFunc); ok {

@@ -29,12 +29,12 @@ func defaultMaxConnections() int {
 type listener struct {
 	*listen.Listener
 	codec  *http1.Server
-	places *listen.Places
+	places *listen.Slots
 }
 
 // open binds an address; nothing is accepted until run. config is nil for cleartext.
 func (s *Server) open(ctx context.Context, name, address string, config *tls.Config, serve func(*recorder, *http.Request)) (*listener, error) {
-	l := &listener{places: listen.NewPlaces(s.maxConnections, config != nil)}
+	l := &listener{places: listen.NewSlots(s.maxConnections, config != nil)}
 	var err error
 	l.codec, err = http1.NewServer(http1.Options{
 		Handler:      handler{serve: serve, places: l.places, unsent: new(unsent)},
@@ -68,4 +68,4 @@ func (l *listener) run() error {
 }
 
 // refused counts connections that were closed at a limit.
-func (l *listener) refused() uint64 { return l.Stats().Refused + l.places.Replaced() }
+func (l *listener) refused() uint64 { return l.Stats().Rejected + l.places.Evictions() }

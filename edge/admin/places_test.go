@@ -151,7 +151,7 @@ func TestOneClientCannotTakeAllConnections(t *testing.T) {
 	if status != http.StatusOK {
 		t.Fatalf("the first heartbeat is answered with %d", status)
 	}
-	for range listen.MaxStrangers + 50 {
+	for range listen.MaxUnauthenticated + 50 {
 		dialFrom(t, "127.0.0.2", s.Address())
 		dialFrom(t, "127.0.0.2", s.HealthAddress())
 	}
@@ -175,7 +175,7 @@ func TestOneClientCannotTakeAllConnections(t *testing.T) {
 func TestUnfinishedHandshakesMakeRoom(t *testing.T) {
 	s := newSecured(t)
 	s.restart(func(s *Server) { s.timeouts.head = time.Hour }) // a handshake ends for no other reason
-	for range listen.MaxStrangers {
+	for range listen.MaxUnauthenticated {
 		if _, err := dialFrom(t, "127.0.0.2", s.Address()).Write([]byte{22}); err != nil { // a handshake's first byte
 			t.Fatal(err)
 		}

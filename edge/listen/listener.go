@@ -116,7 +116,7 @@ type Listener struct {
 type Stats struct {
 	Open     int64  // connections being served
 	Accepted uint64 // taken on, whatever became of them
-	Refused  uint64 // closed because a limit was reached
+	Rejected uint64 // closed because a limit was reached
 	Failed   uint64 // accept calls that failed
 }
 
@@ -150,7 +150,7 @@ func (l *Listener) Address() net.Addr { return l.socket.Addr() }
 
 // Stats returns the counters.
 func (l *Listener) Stats() Stats {
-	return Stats{Open: l.open.Load(), Accepted: l.accepted.Load(), Refused: l.refused.Load(), Failed: l.failed.Load()}
+	return Stats{Open: l.open.Load(), Accepted: l.accepted.Load(), Rejected: l.refused.Load(), Failed: l.failed.Load()}
 }
 
 const (

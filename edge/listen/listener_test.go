@@ -84,7 +84,7 @@ func TestLimitRefusesAtOnceAndRecovers(t *testing.T) {
 		t.Errorf("at the limit: %v, want a closed connection", err)
 	}
 	_ = third.Close()
-	if s := l.Stats(); s.Refused != 1 || s.Open != 2 || s.Accepted != 2 {
+	if s := l.Stats(); s.Rejected != 1 || s.Open != 2 || s.Accepted != 2 {
 		t.Errorf("stats %+v", s)
 	}
 	_ = held[0].Close()

@@ -12,7 +12,7 @@ import (
 // TestPlacesOfManyClients: several hosts together cannot take all connections either.
 func TestPlacesOfManyClients(t *testing.T) {
 	const limit = 5000
-	p := NewPlaces(limit, false)
+	p := NewSlots(limit, false)
 	var id uint64
 	enter := func(client string) bool {
 		id++
@@ -20,19 +20,19 @@ func TestPlacesOfManyClients(t *testing.T) {
 		return p.Enter(conn, exchange.Conn{ID: id, Remote: netip.AddrPortFrom(netip.MustParseAddr(client), 1)})
 	}
 	enter("10.0.1.1")
-	for range MaxStrangers {
+	for range MaxUnauthenticated {
 		enter("10.0.1.2")
 	}
-	if n, others := p.clients.Of(netip.MustParseAddr("10.0.1.1")), p.clients.Of(netip.MustParseAddr("10.0.1.2")); n != 1 || others != MaxStrangers-1 {
+	if n, others := p.clients.Of(netip.MustParseAddr("10.0.1.1")), p.clients.Of(netip.MustParseAddr("10.0.1.2")); n != 1 || others != MaxUnauthenticated-1 {
 		t.Errorf("one client has %d connections, the other %d", n, others)
 	}
-	for n := range 3 * MaxStrangers {
+	for n := range 3 * MaxUnauthenticated {
 		if !enter(netip.AddrFrom4([4]byte{10, 0, 0, byte(n % 32)}).String()) {
 			t.Fatalf("connection %d is refused", n)
 		}
 	}
-	if len(p.strangers) != MaxStrangers || p.Replaced() != id-MaxStrangers {
-		t.Errorf("%d strangers, %d replaced", len(p.strangers), p.Replaced())
+	if len(p.strangers) != MaxUnauthenticated || p.Evictions() != id-MaxUnauthenticated {
+		t.Errorf("%d strangers, %d replaced", len(p.strangers), p.Evictions())
 	}
 	for n := range id {
 		p.Leave(n + 1)
@@ -45,7 +45,7 @@ func TestPlacesOfManyClients(t *testing.T) {
 // TestPlacesOfOwners: who has most connections gives them up for others, idle ones first.
 func TestPlacesOfOwners(t *testing.T) {
 	const limit, busy = 100, 7
-	p := NewPlaces(limit, false)
+	p := NewSlots(limit, false)
 	var id uint64
 	identify := func(owner string) (keep bool) {
 		id++
@@ -53,14 +53,14 @@ func TestPlacesOfOwners(t *testing.T) {
 		if !p.Enter(conn, exchange.Conn{ID: id, Remote: netip.MustParseAddrPort("10.0.0.1:1")}) {
 			t.Fatalf("connection %d is refused", id)
 		}
-		return p.Identify(id, owner)
+		return p.Authenticate(id, owner)
 	}
 	for n := range limit {
 		if keep := identify("many"); keep != (n < limit/2) {
 			t.Errorf("with %d others, a connection stays open: %t", n, keep)
 		}
 		if id != busy {
-			p.Rest(id)
+			p.SetIdle(id)
 		}
 	}
 	for n := range limit/2 - 1 {
@@ -71,8 +71,8 @@ func TestPlacesOfOwners(t *testing.T) {
 	if p.identified[busy] == nil {
 		t.Error("a connection with a request had to make room although others were idle")
 	}
-	if p.owners["many"] != limit/2+1 || p.Replaced() != limit/2-1 {
-		t.Errorf("%v, %d replaced", p.owners, p.Replaced())
+	if p.owners["many"] != limit/2+1 || p.Evictions() != limit/2-1 {
+		t.Errorf("%v, %d replaced", p.owners, p.Evictions())
 	}
 	for n := range id {
 		p.Leave(n + 1)
@@ -96,17 +96,17 @@ func TestUnfinishedHandshakes(t *testing.T) {
 		"many addresses":               {func(n int) string { return fmt.Sprintf("2001:db8::%x", n) }, "2001:db8:0:1::1", true},
 		"one each":                     {func(n int) string { return fmt.Sprintf("10.0.%d.%d", n>>8, n&0xff) }, "10.1.0.1", false},
 	} {
-		p := NewPlaces(5000, true)
+		p := NewSlots(5000, true)
 		enter := func(id int, address string) bool {
 			conn, _ := net.Pipe() // looks as if its client had just sent something
 			return p.Enter(conn, exchange.Conn{ID: uint64(id), Remote: netip.AddrPortFrom(netip.MustParseAddr(address), 1)})
 		}
-		for n := range MaxStrangers {
+		for n := range MaxUnauthenticated {
 			if !enter(n, c.address(n)) {
 				t.Fatalf("%s: connection %d is refused", name, n)
 			}
 		}
-		if got := enter(MaxStrangers, c.newcomer); got != c.want {
+		if got := enter(MaxUnauthenticated, c.newcomer); got != c.want {
 			t.Errorf("%s: another client gets in: %t", name, got)
 		}
 	}

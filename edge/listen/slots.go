@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// MaxStrangers bounds those whose client has not shown who it is. At 2,000 TLS
+	// MaxUnauthenticated bounds those whose client has not shown who it is. At 2,000 TLS
 	// handshakes per second it is half a second's work.
-	MaxStrangers = 1024
+	MaxUnauthenticated = 1024
 	// maxLooks is how many connections are looked at to find one that can make room.
 	maxLooks = 16
 	// patience is how long a client may take for the next step of its TLS handshake when others
@@ -25,10 +25,10 @@ const (
 	patience = time.Second
 )
 
-// Places shares the connections of a listener among its clients. Those that have not shown who
+// Slots shares the connections of a listener among its clients. Those that have not shown who
 // they are, by a token or a certificate, have their own part of them. Of the others, the owner
 // with most connections makes room if there are too many.
-type Places struct {
+type Slots struct {
 	limit        int  // of connections
 	maxStrangers int  // of limit
 	secure       bool // the listener has TLS
@@ -55,21 +55,21 @@ type identified struct {
 	busy  bool // with a request
 }
 
-var _ Gate = (*Places)(nil)
+var _ Gate = (*Slots)(nil)
 
-// NewPlaces is for a limit of connections. That of the listener itself should be higher: a
+// NewSlots is for a limit of connections. That of the listener itself should be higher: a
 // connection that had to make room counts there until its request has ended. secure says that the
 // listener has TLS.
-func NewPlaces(limit int, secure bool) *Places {
-	return &Places{
-		limit: limit, maxStrangers: min(MaxStrangers, limit/2), secure: secure,
+func NewSlots(limit int, secure bool) *Slots {
+	return &Slots{
+		limit: limit, maxStrangers: min(MaxUnauthenticated, limit/2), secure: secure,
 		clients: clients.New(), identified: make(map[uint64]*identified), owners: make(map[string]int),
 	}
 }
 
 // Enter implements [Gate]. At a limit, an older connection has to make room: new
 // ones are mostly those that have something to say.
-func (p *Places) Enter(conn net.Conn, info exchange.Conn) bool {
+func (p *Slots) Enter(conn net.Conn, info exchange.Conn) bool {
 	old, entered := p.enter(stranger{info.ID, info.Remote.Addr(), conn})
 	if old != nil {
 		_ = old.Close() // its client connects again, if it is a good one
@@ -77,7 +77,7 @@ func (p *Places) Enter(conn net.Conn, info exchange.Conn) bool {
 	return entered
 }
 
-func (p *Places) enter(s stranger) (old net.Conn, entered bool) {
+func (p *Slots) enter(s stranger) (old net.Conn, entered bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -105,7 +105,7 @@ func (p *Places) enter(s stranger) (old net.Conn, entered bool) {
 // cleartext, a request arrives with its connection, and behind TLS a client has patience for each
 // step. If nobody has more than client would have, it must be such a one. Otherwise none of the
 // clients would finish their handshake if too many connect at once, as after the restart of an edge.
-func (p *Places) replaceable(client netip.Addr) int {
+func (p *Slots) replaceable(client netip.Addr) int {
 	among, more := p.clients.Largest(client)
 	oldest, looked := -1, 0
 	for n := range p.strangers {
@@ -128,7 +128,7 @@ func (p *Places) replaceable(client netip.Addr) int {
 
 // ofLargestOwner returns an identified connection of the owner that has most, one without a request
 // if there are any.
-func (p *Places) ofLargestOwner() (id uint64) {
+func (p *Slots) ofLargestOwner() (id uint64) {
 	most := slices.Max(slices.Collect(maps.Values(p.owners)))
 	looked := 0
 	for other, c := range p.identified {
@@ -143,10 +143,10 @@ func (p *Places) ofLargestOwner() (id uint64) {
 	return id
 }
 
-// Identify notes that the client of a connection has shown who it is, and begins a request. It
+// Authenticate notes that the client of a connection has shown who it is, and begins a request. It
 // reports whether the connection may stay open after that: there must be room for strangers, and
 // for owners with fewer connections.
-func (p *Places) Identify(id uint64, owner string) (keep bool) {
+func (p *Slots) Authenticate(id uint64, owner string) (keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := p.identified[id]
@@ -164,8 +164,8 @@ func (p *Places) Identify(id uint64, owner string) (keep bool) {
 	return len(p.identified) <= p.limit-p.maxStrangers || p.owners[owner] < slices.Max(slices.Collect(maps.Values(p.owners)))
 }
 
-// Rest notes that the request of a connection has ended.
-func (p *Places) Rest(id uint64) {
+// SetIdle notes that the request of a connection has ended.
+func (p *Slots) SetIdle(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.identified[id]; c != nil {
@@ -174,7 +174,7 @@ func (p *Places) Rest(id uint64) {
 }
 
 // Reset resets a connection whose client has shown who it is.
-func (p *Places) Reset(id uint64) {
+func (p *Slots) Reset(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.identified[id]; c != nil {
@@ -184,7 +184,7 @@ func (p *Places) Reset(id uint64) {
 
 // CloseUnless closes the connections of owners that are not valid, if they have a request. The others
 // show who they are with their next one.
-func (p *Places) CloseUnless(valid func(owner string) bool) {
+func (p *Slots) CloseUnless(valid func(owner string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for owner := range p.owners {
@@ -200,14 +200,14 @@ func (p *Places) CloseUnless(valid func(owner string) bool) {
 }
 
 // Leave implements [Gate].
-func (p *Places) Leave(id uint64) {
+func (p *Slots) Leave(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.forget(id)
 }
 
 // forget is called with the lock held. It does nothing if the connection had to make room.
-func (p *Places) forget(id uint64) {
+func (p *Slots) forget(id uint64) {
 	if n, found := p.stranger(id); found {
 		p.remove(n)
 	}
@@ -220,18 +220,18 @@ func (p *Places) forget(id uint64) {
 }
 
 // stranger returns the place of a connection among the strangers.
-func (p *Places) stranger(id uint64) (n int, found bool) {
+func (p *Slots) stranger(id uint64) (n int, found bool) {
 	return slices.BinarySearchFunc(p.strangers, id, func(s stranger, id uint64) int { return cmp.Compare(s.id, id) })
 }
 
 // remove is called with the lock held.
-func (p *Places) remove(n int) {
+func (p *Slots) remove(n int) {
 	p.clients.Remove(p.strangers[n].client)
 	p.strangers = slices.Delete(p.strangers, n, n+1)
 }
 
-// Replaced returns the number of connections that had to make room for others.
-func (p *Places) Replaced() uint64 {
+// Evictions returns the number of connections that had to make room for others.
+func (p *Slots) Evictions() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.replacements
