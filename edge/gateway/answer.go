@@ -186,7 +186,7 @@ func (c *call) log(out *observe.AccessLog, took time.Duration) {
 	x := c.x
 	// Field by field: a literal would be on the stack twice.
 	var r observe.Record
-	r.Time, r.ID, r.Remote, r.ClientIP, r.From = x.Start, c.id, x.Conn.Remote, c.client, c.from
+	r.Time, r.ID, r.PeerAddress, r.ClientIP, r.From = x.Start, c.id, x.Conn.Remote, c.client, c.from
 	r.Method, r.Scheme, r.Query, r.Proto = x.Request.Method, x.Request.Scheme, x.Request.Query, x.Request.Proto.String()
 	r.Host, r.Path = c.asked()
 	r.Subset, r.Rung, r.Reason, r.Release = c.subset(), c.at.rung.String(), c.reason(), c.decision.Release
@@ -196,7 +196,7 @@ func (c *call) log(out *observe.AccessLog, took time.Duration) {
 		r.Route, r.Service = c.route.config.ID, c.route.config.Service
 	}
 	if e := c.at.endpoint; e != nil {
-		r.Upstream, r.UpstreamAddr, r.Zone = e.ID, e.Address, e.Zone
+		r.Instance, r.InstanceAddress, r.Zone = e.ID, e.Address, e.Zone
 	}
 	if q := c.at.pass.peer; q != nil {
 		r.Through = q.edge.ID

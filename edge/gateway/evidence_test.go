@@ -71,11 +71,11 @@ func TestEvidence(t *testing.T) {
 
 	want := []map[string]any{
 		{"route": "users", "service": "users", "release": "v2-beta", "subset": "v2-beta", "zone": "az2", "rung": "canary-elsewhere",
-			"reason": "in-release", "upstream": "b", "status": 200.0, "retries": 1.0, "client": "192.0.2.1", "method": "GET",
+			"reason": "in-release", "instance": "b", "status": 200.0, "retries": 1.0, "client_address": "192.0.2.1", "method": "GET",
 			"trace_id": "0af7651916cd43dd8448eb211c80319c", "response_bytes": 6.0, "path": "/users/1", "error": nil},
 		{"route": "users", "release": "", "subset": "baseline", "zone": "az1", "rung": "baseline-here", "reason": "unknown-tag",
-			"upstream": "c", "status": 503.0, "retries": 0.0, "error": nil},
-		{"route": "users", "subset": "none", "rung": "none", "reason": "malformed-tag", "upstream": "", "status": 400.0},
+			"instance": "c", "status": 503.0, "retries": 0.0, "error": nil},
+		{"route": "users", "subset": "none", "rung": "none", "reason": "malformed-tag", "instance": "", "status": 400.0},
 	}
 	for n, line := range strings.Split(strings.TrimSpace(r.log.String()), "\n") {
 		var got map[string]any

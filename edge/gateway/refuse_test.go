@@ -284,7 +284,7 @@ func TestForwardedFields(t *testing.T) {
 				return strings.Count(r.log.String(), "\n") == n+1 && strings.Contains(r.log.String(), `"id":"`+id+`"`)
 			})
 			lines := strings.Split(strings.TrimSpace(r.log.String()), "\n")
-			if last := lines[len(lines)-1]; !strings.Contains(last, `"client":"`+test.client+`"`) {
+			if last := lines[len(lines)-1]; !strings.Contains(last, `"client_address":"`+test.client+`"`) {
 				t.Errorf("client is not %s: %s", test.client, last)
 			}
 		})

@@ -77,10 +77,10 @@ func newAccessLog(t testing.TB, o observe.AccessLogOptions) *observe.AccessLog {
 func full() observe.Record {
 	return observe.Record{
 		Time: time.Date(2026, 3, 1, 12, 0, 0, 1500, time.FixedZone("CET", 3600)),
-		ID:   "r-1", Remote: netip.MustParseAddrPort("[2001:db8::7]:4711"), ClientIP: "192.0.2.1",
+		ID:   "r-1", PeerAddress: netip.MustParseAddrPort("[2001:db8::7]:4711"), ClientIP: "192.0.2.1",
 		Method: "POST", Scheme: "https", Host: "shop.example", Path: "/api/v1/users", Query: "token=secret", Proto: "HTTP/1.1",
 		Route: "users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az2",
-		Rung: "canary-elsewhere", Reason: "in-release", Upstream: "u-7", UpstreamAddr: "10.0.0.7:8080",
+		Rung: "canary-elsewhere", Reason: "in-release", Instance: "u-7", InstanceAddress: "10.0.0.7:8080",
 		Status: 502, RequestBytes: 12, ResponseBytes: 345, Duration: 2500 * time.Microsecond, UpstreamDuration: 1750 * time.Nanosecond,
 		Retries: 1, Error: "receive: reset", Phase: "receive", Fault: "upstream", UserAgent: "curl/8", TraceID: "4bf92f35", GRPCStatus: "14",
 		Through: "az2-edge", From: "az3-edge",
@@ -92,22 +92,22 @@ func TestLineHasWhatTheRecordHas(t *testing.T) {
 	log := newAccessLog(t, observe.AccessLogOptions{Output: out})
 	record := full()
 	log.Log(&record)
-	bare := observe.Record{Time: record.Time, Remote: record.Remote, Query: "token=secret"}
+	bare := observe.Record{Time: record.Time, PeerAddress: record.PeerAddress, Query: "token=secret"}
 	log.Log(&bare)
 	writeAll(t, log)
 
 	want := []string{`{"time":"2026-03-01T11:00:00.0000015Z","level":"INFO","msg":"request",` +
-		`"id":"r-1","client":"192.0.2.1","remote":"[2001:db8::7]:4711",` +
+		`"id":"r-1","client_address":"192.0.2.1","peer_address":"[2001:db8::7]:4711",` +
 		`"method":"POST","scheme":"https","host":"shop.example","path":"/api/v1/users","proto":"HTTP/1.1","status":502,` +
 		`"route":"users","service":"user-service","release":"v2-beta","subset":"v2-beta","zone":"az2",` +
-		`"rung":"canary-elsewhere","reason":"in-release","upstream":"u-7","upstream_address":"10.0.0.7:8080","retries":1,` +
+		`"rung":"canary-elsewhere","reason":"in-release","instance":"u-7","instance_address":"10.0.0.7:8080","retries":1,` +
 		`"duration_ms":2.5,"upstream_duration_ms":0.001,"request_bytes":12,"response_bytes":345,"user_agent":"curl/8",` +
 		`"through_edge":"az2-edge","from_edge":"az3-edge","grpc_status":"14","trace_id":"4bf92f35","error":"receive: reset","phase":"receive","fault":"upstream"}`,
 		`{"time":"2026-03-01T11:00:00.0000015Z","level":"INFO","msg":"request",` +
-			`"id":"","client":"2001:db8::7","remote":"[2001:db8::7]:4711",` +
+			`"id":"","client_address":"2001:db8::7","peer_address":"[2001:db8::7]:4711",` +
 			`"method":"","scheme":"","host":"","path":"","proto":"","status":0,` +
 			`"route":"","service":"","release":"","subset":"","zone":"",` +
-			`"rung":"","reason":"","upstream":"","upstream_address":"","retries":0,` +
+			`"rung":"","reason":"","instance":"","instance_address":"","retries":0,` +
 			`"duration_ms":0,"upstream_duration_ms":0,"request_bytes":0,"response_bytes":0,"user_agent":""}`,
 	}
 	if got := out.lines(); !slices.Equal(got, want) {

@@ -37,8 +37,8 @@ func (e *encoder) encode(out []byte, r *Record) []byte {
 	l = l.text("zone", r.Zone)
 	l = l.text("rung", r.Rung)
 	l = l.text("reason", r.Reason)
-	l = l.text("upstream", r.Upstream)
-	l = l.text("upstream_address", r.UpstreamAddr)
+	l = l.text("instance", r.Instance)
+	l = l.text("instance_address", r.InstanceAddress)
 	l = l.number("retries", int64(r.Retries))
 	l = l.millis("duration_ms", r.Duration)
 	l = l.millis("upstream_duration_ms", r.UpstreamDuration)
@@ -61,19 +61,19 @@ func (e *encoder) encode(out []byte, r *Record) []byte {
 // peer adds whom the request came from: the client it is attributed to, and
 // the other end of the connection.
 func (l line) peer(r *Record) line {
-	l = l.key("client")
+	l = l.key("client_address")
 	l = append(l, '"')
 	switch {
 	case r.ClientIP != "":
 		l = l.escaped(r.ClientIP)
-	case r.Remote.IsValid():
-		l = r.Remote.Addr().AppendTo(l)
+	case r.PeerAddress.IsValid():
+		l = r.PeerAddress.Addr().AppendTo(l)
 	}
 	l = append(l, '"')
-	l = l.key("remote")
+	l = l.key("peer_address")
 	l = append(l, '"')
-	if r.Remote.IsValid() {
-		l = r.Remote.AppendTo(l)
+	if r.PeerAddress.IsValid() {
+		l = r.PeerAddress.AppendTo(l)
 	}
 	return append(l, '"')
 }

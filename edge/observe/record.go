@@ -9,10 +9,10 @@ import (
 // strings may be a view into a buffer that is used again: [AccessLog.Log]
 // copies them before it returns.
 type Record struct {
-	Time     time.Time // when its first byte was seen
-	ID       string
-	Remote   netip.AddrPort // the connection's peer
-	ClientIP string         // whom the request is attributed to; empty: Remote's address
+	Time        time.Time // when its first byte was seen
+	ID          string
+	PeerAddress netip.AddrPort // the connection's peer
+	ClientIP    string         // whom the request is attributed to; empty: Remote's address
 
 	Method, Scheme, Host, Path string
 	// Query is written only where AccessLogOptions.Query allows it.
@@ -20,9 +20,9 @@ type Record struct {
 	Proto string
 
 	Route, Service, Release, Subset, Zone, Rung, Reason string
-	// Upstream is the id of the instance that was tried last, UpstreamAddr its
+	// Instance is the id of the instance that was tried last, UpstreamAddr its
 	// host:port; empty when none was.
-	Upstream, UpstreamAddr string
+	Instance, InstanceAddress string
 	// Through is the edge that the last attempt was sent through, From the one
 	// that sent the request here; empty for none.
 	Through, From string
@@ -53,7 +53,7 @@ func (r *Record) texts() [25]*string {
 	return [...]*string{
 		&r.ID, &r.ClientIP, &r.Method, &r.Scheme, &r.Host, &r.Path, &r.Query, &r.Proto,
 		&r.Route, &r.Service, &r.Release, &r.Subset, &r.Zone, &r.Rung, &r.Reason,
-		&r.Upstream, &r.UpstreamAddr, &r.Error, &r.Phase, &r.Fault, &r.UserAgent, &r.TraceID, &r.GRPCStatus,
+		&r.Instance, &r.InstanceAddress, &r.Error, &r.Phase, &r.Fault, &r.UserAgent, &r.TraceID, &r.GRPCStatus,
 		&r.Through, &r.From,
 	}
 }

@@ -12,21 +12,21 @@ import (
 // bySlog is the line that slog's JSON handler makes of a record.
 func bySlog(handler slog.Handler, r *Record) error {
 	client, remote := r.ClientIP, ""
-	if r.Remote.IsValid() {
-		remote = r.Remote.String()
+	if r.PeerAddress.IsValid() {
+		remote = r.PeerAddress.String()
 		if client == "" {
-			client = r.Remote.Addr().String()
+			client = r.PeerAddress.Addr().String()
 		}
 	}
 	millis := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 	l := slog.NewRecord(r.Time.UTC(), slog.LevelInfo, "request", 0)
 	l.AddAttrs(
-		slog.String("id", r.ID), slog.String("client", client), slog.String("remote", remote),
+		slog.String("id", r.ID), slog.String("client_address", client), slog.String("peer_address", remote),
 		slog.String("method", r.Method), slog.String("scheme", r.Scheme), slog.String("host", r.Host),
 		slog.String("path", r.Path), slog.String("proto", r.Proto), slog.Int("status", r.Status),
 		slog.String("route", r.Route), slog.String("service", r.Service), slog.String("release", r.Release),
 		slog.String("subset", r.Subset), slog.String("zone", r.Zone), slog.String("rung", r.Rung),
-		slog.String("reason", r.Reason), slog.String("upstream", r.Upstream), slog.String("upstream_address", r.UpstreamAddr),
+		slog.String("reason", r.Reason), slog.String("instance", r.Instance), slog.String("instance_address", r.InstanceAddress),
 		slog.Int("retries", r.Retries), slog.Float64("duration_ms", millis(r.Duration)),
 		slog.Float64("upstream_duration_ms", millis(r.UpstreamDuration)),
 		slog.Int64("request_bytes", r.RequestBytes), slog.Int64("response_bytes", r.ResponseBytes),
@@ -51,13 +51,13 @@ func FuzzEncode(f *testing.F) {
 		took, upstream = took%1e15, upstream%1e15 // eleven days: floats stay exact
 		r := Record{
 			Time: time.Unix(took%(1<<32), upstream), ID: a, Method: b, Scheme: a, Host: b, Path: a, Query: b, Proto: a,
-			Route: b, Service: a, Release: b, Subset: a, Zone: b, Rung: a, Reason: b, Upstream: a, UpstreamAddr: b,
+			Route: b, Service: a, Release: b, Subset: a, Zone: b, Rung: a, Reason: b, Instance: a, InstanceAddress: b,
 			Status: number, Retries: -number, RequestBytes: took, ResponseBytes: upstream,
 			Duration: time.Duration(took), UpstreamDuration: time.Duration(upstream),
 			Error: a, Phase: b, Fault: a, UserAgent: b, TraceID: a, GRPCStatus: b, Through: a, From: b,
 		}
 		if from, ok := netip.AddrFromSlice(addr); ok {
-			r.Remote = netip.AddrPortFrom(from, uint16(number))
+			r.PeerAddress = netip.AddrPortFrom(from, uint16(number))
 		} else {
 			r.ClientIP = b
 		}
