@@ -78,12 +78,20 @@ func full() observe.Record {
 	return observe.Record{
 		Time: time.Date(2026, 3, 1, 12, 0, 0, 1500, time.FixedZone("CET", 3600)),
 		ID:   "r-1", PeerAddress: netip.MustParseAddrPort("[2001:db8::7]:4711"), ClientIP: "192.0.2.1",
-		Method: "POST", Scheme: "https", Host: "shop.example", Path: "/api/v1/users", Query: "token=secret", Proto: "HTTP/1.1",
-		Route: "users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az2",
-		Rung: "canary-elsewhere", Reason: "in-release", Instance: "u-7", InstanceAddress: "10.0.0.7:8080",
-		Status: 502, RequestBytes: 12, ResponseBytes: 345, Duration: 2500 * time.Microsecond, UpstreamDuration: 1750 * time.Nanosecond,
-		Retries: 1, Error: "receive: reset", Phase: "receive", Fault: "upstream", UserAgent: "curl/8", TraceID: "4bf92f35", GRPCStatus: "14",
-		Through: "az2-edge", From: "az3-edge",
+		Status: 502, RequestBytes: 12, ResponseBytes: 345, Duration: 2500 * time.Microsecond,
+		Retries: 1, Error: "receive: reset", Phase: "receive", Fault: "upstream", GRPCStatus: "14",
+		From: "az3-edge",
+		Request: observe.Request{
+			Method: "POST", Scheme: "https", Host: "shop.example", Path: "/api/v1/users", Query: "token=secret",
+			Proto: "HTTP/1.1", UserAgent: "curl/8", TraceID: "4bf92f35",
+		},
+		Decision: observe.Decision{
+			Route: "users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az2",
+			Rung: "canary-elsewhere", Reason: "in-release",
+		},
+		LastAttempt: observe.LastAttempt{
+			Instance: "u-7", InstanceAddress: "10.0.0.7:8080", Through: "az2-edge", UpstreamDuration: 1750 * time.Nanosecond,
+		},
 	}
 }
 
@@ -92,7 +100,7 @@ func TestLineHasWhatTheRecordHas(t *testing.T) {
 	log := newAccessLog(t, observe.AccessLogOptions{Output: out})
 	record := full()
 	log.Log(&record)
-	bare := observe.Record{Time: record.Time, PeerAddress: record.PeerAddress, Query: "token=secret"}
+	bare := observe.Record{Time: record.Time, PeerAddress: record.PeerAddress, Request: observe.Request{Query: "token=secret"}}
 	log.Log(&bare)
 	writeAll(t, log)
 
@@ -142,9 +150,9 @@ func TestStringsAreCopied(t *testing.T) {
 	var want []string
 	for line := range 300 {
 		buffer = buffer[:0]
-		for i := range value.NumField() {
-			if field := value.Field(i); field.Kind() == reflect.String {
-				text := fmt.Sprintf("%s-%d", value.Type().Field(i).Name, line)
+		for _, f := range reflect.VisibleFields(value.Type()) {
+			if field := value.FieldByIndex(f.Index); field.Kind() == reflect.String {
+				text := fmt.Sprintf("%s-%d", f.Name, line)
 				want = append(want, text)
 				begin := len(buffer)
 				buffer = append(buffer, text...)
@@ -210,12 +218,12 @@ func TestLongStringsFillTheQueue(t *testing.T) {
 	log := newAccessLog(t, observe.AccessLogOptions{Output: out, Queue: 10, Registerer: reg})
 	long := strings.Repeat("x", 4<<10)
 	for range 5 {
-		log.Log(&observe.Record{Path: long})
+		log.Log(&observe.Record{Request: observe.Request{Path: long}})
 	}
-	log.Log(&observe.Record{Path: "/short"})
+	log.Log(&observe.Record{Request: observe.Request{Path: "/short"}})
 	writeAll(t, log)
 	wantLines(t, reg, 3, 3, 0) // 2 of 4 KiB leave less than 4 of 10 KiB
-	log.Log(&observe.Record{Path: long})
+	log.Log(&observe.Record{Request: observe.Request{Path: long}})
 	writeAll(t, log)
 	wantLines(t, reg, 4, 3, 0)
 }
@@ -262,7 +270,7 @@ func TestManyCallersAtOnce(t *testing.T) {
 	for caller := range callers {
 		callersDone.Go(func() {
 			for i := range each {
-				log.Log(&observe.Record{ID: fmt.Sprint(i), Route: fmt.Sprint(caller)})
+				log.Log(&observe.Record{ID: fmt.Sprint(i), Decision: observe.Decision{Route: fmt.Sprint(caller)}})
 			}
 		})
 	}

@@ -11,11 +11,18 @@ func benchRecord() Record {
 	return Record{
 		Time: time.Now(), ID: "0d4c6c1e9a5f4b27a1c0e2d3f4a5b6c7",
 		PeerAddress: netip.MustParseAddrPort("10.1.2.3:45678"), ClientIP: "10.1.2.3",
-		Method: "GET", Scheme: "http", Host: "gw.example.com", Path: "/api/v1/users/12345", Proto: "HTTP/1.1",
-		Route: "api-v1-users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az1",
-		Rung: "canary-here", Reason: "in-release", Instance: "user-service-az1-v2", InstanceAddress: "10.0.0.7:8080",
-		Status: 200, ResponseBytes: 1024, Duration: 1234 * time.Microsecond, UpstreamDuration: 987 * time.Microsecond,
-		UserAgent: "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0",
+		Status: 200, ResponseBytes: 1024, Duration: 1234 * time.Microsecond,
+		Request: Request{
+			Method: "GET", Scheme: "http", Host: "gw.example.com", Path: "/api/v1/users/12345", Proto: "HTTP/1.1",
+			UserAgent: "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0",
+		},
+		Decision: Decision{
+			Route: "api-v1-users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az1",
+			Rung: "canary-here", Reason: "in-release",
+		},
+		LastAttempt: LastAttempt{
+			Instance: "user-service-az1-v2", InstanceAddress: "10.0.0.7:8080", UpstreamDuration: 987 * time.Microsecond,
+		},
 	}
 }
 

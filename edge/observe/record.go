@@ -5,55 +5,53 @@ import (
 	"time"
 )
 
-// Record is one finished request as the access log writes it. Any of its
-// strings may be a view into a buffer that is used again: [AccessLog.Log]
-// copies them before it returns.
+// Record is one finished request in the access log. Its strings may point into buffers that
+// are reused: [AccessLog.Log] copies them before it returns.
 type Record struct {
-	Time        time.Time // when its first byte was seen
+	Time        time.Time // when the request's first byte arrived
 	ID          string
-	PeerAddress netip.AddrPort // the connection's peer
-	ClientIP    string         // whom the request is attributed to; empty: Remote's address
+	PeerAddress netip.AddrPort // the other end of the connection
+	ClientIP    string         // the client behind trusted proxies; defaults to the peer's IP
+	From        string         // the edge that forwarded the request to this one, if any
 
-	Method, Scheme, Host, Path string
-	// Query is written only where AccessLogOptions.Query allows it.
-	Query string
-	Proto string
+	Request
+	Decision
+	LastAttempt
 
-	Route, Service, Release, Subset, Zone, Rung, Reason string
-	// Instance is the id of the instance that was tried last, UpstreamAddr its
-	// host:port; empty when none was.
-	Instance, InstanceAddress string
-	// Through is the edge that the last attempt was sent through, From the one
-	// that sent the request here; empty for none.
-	Through, From string
+	Status                      int           // sent to the client; 0 if none was sent
+	GRPCStatus                  string        // the numeric status that ended a gRPC call, if any
+	RequestBytes, ResponseBytes int64         // sizes of the bodies
+	Duration                    time.Duration // from the request's first byte to the response's last
+	Retries                     int
 
-	Status int // sent to the client; 0: none
-	// GRPCStatus is the number that ended a gRPC call; empty: it was none, or
-	// ended without.
-	GRPCStatus                  string
-	RequestBytes, ResponseBytes int64 // of the bodies
-	// Duration is from the first byte of the request to the last of the
-	// response.
-	Duration time.Duration
-	// UpstreamDuration is that of the last attempt, from the request sent to
-	// the response's head.
-	UpstreamDuration time.Duration
-	Retries          int
-
-	// Error, Phase and Fault say what failed, how far the request had come and
-	// whose fault it was; empty when nothing failed.
+	// Error, Phase and Fault say what failed, how far the request had come, and which side
+	// caused the failure. They are empty if nothing failed.
 	Error, Phase, Fault string
-
-	UserAgent, TraceID string
 }
 
-// texts are all strings of the record, in one place, so that none is left
-// uncopied.
+// Request is what the client asked for. Query is logged only with AccessLogOptions.Query.
+type Request struct {
+	Method, Scheme, Host, Path, Query, Proto, UserAgent, TraceID string
+}
+
+// Decision is where the edge routed a request, and why.
+type Decision struct {
+	Route, Service, Release, Subset, Zone, Rung, Reason string
+}
+
+// LastAttempt is the last attempt to forward a request. It is zero if there was none.
+type LastAttempt struct {
+	Instance, InstanceAddress string        // id and host:port
+	Through                   string        // the edge that the attempt went through, if any
+	UpstreamDuration          time.Duration // from sending the request to the response's header
+}
+
+// texts returns all strings of the record, for copying.
 func (r *Record) texts() [25]*string {
 	return [...]*string{
-		&r.ID, &r.ClientIP, &r.Method, &r.Scheme, &r.Host, &r.Path, &r.Query, &r.Proto,
+		&r.ID, &r.ClientIP, &r.From, &r.GRPCStatus, &r.Error, &r.Phase, &r.Fault,
+		&r.Method, &r.Scheme, &r.Host, &r.Path, &r.Query, &r.Proto, &r.UserAgent, &r.TraceID,
 		&r.Route, &r.Service, &r.Release, &r.Subset, &r.Zone, &r.Rung, &r.Reason,
-		&r.Instance, &r.InstanceAddress, &r.Error, &r.Phase, &r.Fault, &r.UserAgent, &r.TraceID, &r.GRPCStatus,
-		&r.Through, &r.From,
+		&r.Instance, &r.InstanceAddress, &r.Through,
 	}
 }

@@ -50,11 +50,13 @@ func FuzzEncode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string, number int, took, upstream int64, addr []byte) {
 		took, upstream = took%1e15, upstream%1e15 // eleven days: floats stay exact
 		r := Record{
-			Time: time.Unix(took%(1<<32), upstream), ID: a, Method: b, Scheme: a, Host: b, Path: a, Query: b, Proto: a,
-			Route: b, Service: a, Release: b, Subset: a, Zone: b, Rung: a, Reason: b, Instance: a, InstanceAddress: b,
+			Time: time.Unix(took%(1<<32), upstream), ID: a,
 			Status: number, Retries: -number, RequestBytes: took, ResponseBytes: upstream,
-			Duration: time.Duration(took), UpstreamDuration: time.Duration(upstream),
-			Error: a, Phase: b, Fault: a, UserAgent: b, TraceID: a, GRPCStatus: b, Through: a, From: b,
+			Duration: time.Duration(took),
+			Error:    a, Phase: b, Fault: a, GRPCStatus: b, From: b,
+			Request:     Request{Method: b, Scheme: a, Host: b, Path: a, Query: b, Proto: a, UserAgent: b, TraceID: a},
+			Decision:    Decision{Route: b, Service: a, Release: b, Subset: a, Zone: b, Rung: a, Reason: b},
+			LastAttempt: LastAttempt{Instance: a, InstanceAddress: b, Through: a, UpstreamDuration: time.Duration(upstream)},
 		}
 		if from, ok := netip.AddrFromSlice(addr); ok {
 			r.PeerAddress = netip.AddrPortFrom(from, uint16(number))
