@@ -101,7 +101,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) error {
 		counter(prometheus.Labels{"reason": reason}, "grayfed_gossip_dropped_messages_total", "Gossip messages dropped.", v)
 	}
 	counter(nil, "grayfed_gossip_id_conflicts_total", "Sightings of two edges with one id.", &c.conflicts)
-	counter(nil, "grayfed_gossip_refused_edges_total", "Edges refused.", &c.refused)
+	counter(nil, "grayfed_gossip_rejected_edges_total", "Edges rejected.", &c.refused)
 	counter(nil, "grayfed_gossip_syncs_total", "Whole sets of deviations asked for after a gap.", &c.syncs)
 	counter(nil, "grayfed_gossip_rejoins_total", "Attempts to reach an edge that is not alive.", &c.rejoins)
 	counter(nil, "grayfed_gossip_dropped_log_lines_total", "Lines about membership not logged, because there were too many.", &c.logsDropped)
