@@ -27,8 +27,8 @@ func newMetrics(reg prometheus.Registerer, monitor *Monitor) (*metrics, error) {
 	counter("grayfed_health_probes_total", "Probes by outcome.", prometheus.Labels{"outcome": "success"}, &m.succeeded)
 	counter("grayfed_health_probes_total", "Probes by outcome.", prometheus.Labels{"outcome": "failure"}, &m.failed)
 	counter("grayfed_health_late_probes_total", "Probes that began more than an interval late.", nil, &m.late)
-	for c, name := range map[cause]string{causeConnect: "connect", causeGateway: "gateway", causeWindow: "window"} {
-		counter("grayfed_health_ejections_total", "Endpoints ejected for observed failures, by cause.", prometheus.Labels{"cause": name}, &m.ejections[c])
+	for c, name := range map[cause]string{causeConnect: "connect-failures", causeGateway: "gateway-failures", causeWindow: "failure-percentage"} {
+		counter("grayfed_health_ejections_total", "Endpoints ejected for observed failures, by reason.", prometheus.Labels{"reason": name}, &m.ejections[c])
 	}
 	collectors = append(collectors, prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{Name: "grayfed_health_tracked_endpoints", Help: "Endpoints that this edge keeps evidence on."},
