@@ -163,7 +163,7 @@ func New(ctx context.Context, opts Options) (_ *Edge, err error) {
 		return nil, err
 	}
 	e.self.Data, e.self.Admin = reachableAt(p, e.data.mainListener().Address(), e.admin.Address())
-	e.self.Entry = ownEntry(p, e.data.mainListener().Address())
+	e.self.DNSEntry = ownEntry(p, e.data.mainListener().Address())
 	if e.addresses.machine, err = machineAddresses(); err != nil {
 		e.log.Warn("instances may be at ports of this edge that listen on every address", "error", err)
 	}

@@ -11,12 +11,12 @@ import (
 
 // ownEntry is what an edge with this data listener says of its entry in DNS;
 // the zero one without a failover section.
-func ownEntry(p *config.Process, data net.Addr) federation.Entry {
+func ownEntry(p *config.Process, data net.Addr) federation.DNSEntry {
 	f := p.Failover
 	if f == nil {
-		return federation.Entry{}
+		return federation.DNSEntry{}
 	}
-	entry := federation.Entry{
+	entry := federation.DNSEntry{
 		Role: f.Role, Addresses: federation.AddressesOf(f.Addresses), Port: uint16(f.Port),
 		Weight: f.Weight, TLS: p.Listen.TLS != nil,
 	}
@@ -34,18 +34,18 @@ func ownEntry(p *config.Process, data net.Addr) federation.Entry {
 // entryOf is what an edge said of its entry; false: it has none that could be
 // used. Its weight is what it asked for last, or its full one.
 func entryOf(e *federation.Edge) (failover.Entry, bool) {
-	role, err := failover.ParseRole(e.Entry.Role)
-	addresses := e.Entry.Addresses.List()
-	if err != nil || len(addresses) == 0 || e.Entry.Port == 0 {
+	role, err := failover.ParseRole(e.DNSEntry.Role)
+	addresses := e.DNSEntry.Addresses.List()
+	if err != nil || len(addresses) == 0 || e.DNSEntry.Port == 0 {
 		return failover.Entry{}, false
 	}
-	weight := e.Share
+	weight := e.DNSWeight
 	if weight <= 0 {
-		weight = e.Entry.Weight
+		weight = e.DNSEntry.Weight
 	}
 	return failover.Entry{
-		Edge: e.ID, Zone: e.Zone, Role: role, Addresses: addresses, Port: e.Entry.Port,
-		Weight: min(max(weight, 1), failover.MaxWeight), Full: min(max(e.Entry.Weight, 1), failover.MaxWeight),
+		Edge: e.ID, Zone: e.Zone, Role: role, Addresses: addresses, Port: e.DNSEntry.Port,
+		Weight: min(max(weight, 1), failover.MaxWeight), Full: min(max(e.DNSEntry.Weight, 1), failover.MaxWeight),
 	}, true
 }
 
@@ -54,7 +54,7 @@ func entryOf(e *federation.Edge) (failover.Entry, bool) {
 func heardOf(e *federation.Edge, oneWay bool) (failover.Heard, bool) {
 	entry, ok := entryOf(e)
 	heard := failover.Heard{
-		Entry: entry, Target: failover.Target{Edge: e.ID, Address: e.Data, TLS: e.Entry.TLS},
+		Entry: entry, Target: failover.Target{Edge: e.ID, Address: e.Data, TLS: e.DNSEntry.TLS},
 		Incarnation: e.Incarnation, OneWay: oneWay, State: e.EntryState, ConsulStale: e.ConsulStale,
 	}
 	switch e.Status {

@@ -41,9 +41,9 @@ func TestServesUntilAnswersHaveRunOut(t *testing.T) {
 // sightedEdge is another edge with an entry, alive by gossip.
 func sightedEdge(id string, share int) federation.Edge {
 	e := federation.Edge{
-		ID: id, Locality: federation.Locality{Zone: "az2"}, Status: federation.EdgeAlive, Data: "10.0.0.2:8081", Share: share,
+		ID: id, Locality: federation.Locality{Zone: "az2"}, Status: federation.EdgeAlive, Data: "10.0.0.2:8081", DNSWeight: share,
 		EntryState: federation.EntryWaiting,
-		Entry:      federation.Entry{Role: "primary", Port: 443, Weight: 50, Addresses: federation.AddressesOf([]netip.Addr{netip.MustParseAddr("203.0.113.2")})},
+		DNSEntry:   federation.DNSEntry{Role: "primary", Port: 443, Weight: 50, Addresses: federation.AddressesOf([]netip.Addr{netip.MustParseAddr("203.0.113.2")})},
 	}
 	if share > 0 {
 		e.EntryState = federation.EntryInService
@@ -69,9 +69,9 @@ func TestHeardOf(t *testing.T) {
 		t.Errorf("out: %+v", heard)
 	}
 	for what, spoil := range map[string]func(*federation.Edge){
-		"role":      func(e *federation.Edge) { e.Entry.Role = "spare" },
-		"port":      func(e *federation.Edge) { e.Entry.Port = 0 },
-		"addresses": func(e *federation.Edge) { e.Entry.Addresses = federation.Addresses{} },
+		"role":      func(e *federation.Edge) { e.DNSEntry.Role = "spare" },
+		"port":      func(e *federation.Edge) { e.DNSEntry.Port = 0 },
+		"addresses": func(e *federation.Edge) { e.DNSEntry.Addresses = federation.Addresses{} },
 	} {
 		e := sightedEdge("e2", 35)
 		spoil(&e)

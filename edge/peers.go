@@ -145,12 +145,12 @@ func (p *peers) join(k *peer) (edge federation.Edge, any bool) {
 	}
 	edge = *k.registered
 	edge.Status, edge.Revision, edge.Clock = k.heard.Status, k.heard.Revision, k.heard.Clock
-	edge.Digest, edge.Config, edge.Lag, edge.Share = k.heard.Digest, k.heard.Config, k.heard.Lag, k.heard.Share
+	edge.Digest, edge.Config, edge.Lag, edge.DNSWeight = k.heard.Digest, k.heard.Config, k.heard.Lag, k.heard.DNSWeight
 	edge.EntryState, edge.ConsulStale = k.heard.EntryState, k.heard.ConsulStale
 	edge.Incarnation = max(k.heard.Incarnation, k.registered.Incarnation)
 	if k.heard.Incarnation < k.registered.Incarnation {
 		// Gossip speaks of its former life.
-		edge.Status, edge.Share, edge.EntryState = federation.EdgeUnknown, 0, federation.EntryUnknown
+		edge.Status, edge.DNSWeight, edge.EntryState = federation.EdgeUnknown, 0, federation.EntryUnknown
 	}
 	return edge, true
 }

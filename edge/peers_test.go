@@ -24,8 +24,8 @@ func TestPeersJoinRegistryAndGossip(t *testing.T) {
 	if e := shown["e2"]; e.Status != federation.EdgeUnknown || e.Admin == "" {
 		t.Errorf("registered, never met: %+v", e)
 	}
-	p.hear(federation.Edge{ID: "e2", Locality: az2, Incarnation: 2, Status: federation.EdgeAlive, Revision: 7, Share: 35})
-	if e := shown["e2"]; e.Status != federation.EdgeAlive || e.Revision != 7 || e.Share != 35 || e.Admin == "" {
+	p.hear(federation.Edge{ID: "e2", Locality: az2, Incarnation: 2, Status: federation.EdgeAlive, Revision: 7, DNSWeight: 35})
+	if e := shown["e2"]; e.Status != federation.EdgeAlive || e.Revision != 7 || e.DNSWeight != 35 || e.Admin == "" {
 		t.Errorf("registered and alive: %+v", e)
 	}
 	if p.zoneLost("az2") || p.zoneLost("az9") {
@@ -39,7 +39,7 @@ func TestPeersJoinRegistryAndGossip(t *testing.T) {
 	if p.zoneLost("az2") {
 		t.Error("news of an edge's former life counts against its new one")
 	}
-	if all := p.all(); len(all) != 1 || all[0].Share != 0 || all[0].Incarnation != 3 {
+	if all := p.all(); len(all) != 1 || all[0].DNSWeight != 0 || all[0].Incarnation != 3 {
 		t.Errorf("what an edge asked for in its former life counts: %+v", all)
 	}
 	p.hear(federation.Edge{ID: "e1", Incarnation: 1, Status: federation.EdgeAlive, Gossip: "e1:7946"})

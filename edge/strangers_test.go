@@ -165,7 +165,7 @@ func forge(t *testing.T, zone, address string, to *running) {
 	forged, err := gossip.New(gossip.Options{
 		Self: federation.Edge{
 			ID: zone + "-edge", Locality: federation.Locality{Zone: zone, Region: "east"}, Incarnation: 1, Data: "127.0.0.1:1",
-			Entry: federation.Entry{
+			DNSEntry: federation.DNSEntry{
 				Role: "primary", Port: 443, Weight: federation.MaxWeight,
 				Addresses: federation.AddressesOf([]netip.Addr{netip.MustParseAddr(address)}),
 			},
@@ -175,7 +175,7 @@ func forge(t *testing.T, zone, address string, to *running) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	forged.SetState(gossip.State{Revision: 1, Share: federation.MaxWeight})
+	forged.SetState(gossip.State{Revision: 1, DNSWeight: federation.MaxWeight})
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- forged.Run(ctx) }()

@@ -159,14 +159,14 @@ func (e *Edge) announce(snap *federation.Snapshot) {
 		Lag:      status.Lag,
 	}
 	if e.failover != nil {
-		state.Share, state.EntryState = e.failover.share(), e.failover.picture().decision.State
+		state.DNSWeight, state.EntryState = e.failover.share(), e.failover.picture().decision.State
 		state.ConsulStale = e.failover.publisher != nil && !e.failover.publisher.Status().Registered
 	}
 	e.gossip.SetState(state)
 	self := e.self
 	self.Status = federation.EdgeAlive
 	self.Revision, self.Clock, self.Digest = state.Revision, state.Clock, state.Digest
-	self.Config, self.Lag, self.Share, self.EntryState = state.Config, federation.Duration(state.Lag), state.Share, state.EntryState
+	self.Config, self.Lag, self.DNSWeight, self.EntryState = state.Config, federation.Duration(state.Lag), state.DNSWeight, state.EntryState
 	self.ConsulStale = state.ConsulStale
 	e.peers.hear(self)
 }

@@ -6,9 +6,9 @@ import (
 	"net/netip"
 )
 
-// Entry is where clients are sent by DNS to reach an edge, as the edge says of
+// DNSEntry is where clients are sent by DNS to reach an edge, as the edge says of
 // itself. It does not change while the edge lives, and can be compared.
-type Entry struct {
+type DNSEntry struct {
 	// Role is "primary" or "standby"; empty: the edge has no entry.
 	Role      string    `json:"role"`
 	Addresses Addresses `json:"addresses"`

@@ -11,7 +11,7 @@ import (
 
 func TestEntriesOfEdgesAreKeptAsJSON(t *testing.T) {
 	addresses := []netip.Addr{netip.MustParseAddr("203.0.113.5"), netip.MustParseAddr("2001:db8::5")}
-	edge := federation.Edge{ID: "e1", Entry: federation.Entry{
+	edge := federation.Edge{ID: "e1", DNSEntry: federation.DNSEntry{
 		Role: "standby", Port: 443, Weight: 50, Addresses: federation.AddressesOf(addresses),
 	}}
 	data, err := json.Marshal(edge)

@@ -136,15 +136,15 @@ type Edge struct {
 	// Listeners are the addresses of all its ports, "ip:port" with spaces in between. They get
 	// neither requests nor probes.
 	Listeners string     `json:"listeners,omitempty"`
-	Entry     Entry      `json:"entry,omitzero"` // in DNS
+	DNSEntry  DNSEntry   `json:"entry,omitzero"` // in DNS
 	Status    EdgeStatus `json:"status"`
 	// What it said of itself last, by gossip.
-	Revision int64    `json:"revision"`         // etcd revision applied
-	Clock    uint64   `json:"clock"`            // Lamport time
-	Digest   string   `json:"digest"`           // over its etcd-confirmed facts
-	Config   string   `json:"config,omitempty"` // hash of its documents
-	Lag      Duration `json:"-"`                // how long its registry view is behind
-	Share    int      `json:"-"`                // weight of its entry in DNS; 0: it is out of service
+	Revision  int64    `json:"revision"`         // etcd revision applied
+	Clock     uint64   `json:"clock"`            // Lamport time
+	Digest    string   `json:"digest"`           // over its etcd-confirmed facts
+	Config    string   `json:"config,omitempty"` // hash of its documents
+	Lag       Duration `json:"-"`                // how long its registry view is behind
+	DNSWeight int      `json:"-"`                // weight of its entry in DNS; 0: it is out of service
 	// EntryState is what it says of that entry.
 	EntryState EntryState `json:"-"`
 	// ConsulStale says that the edge cannot keep its entry in Consul up to date, so that

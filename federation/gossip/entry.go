@@ -11,7 +11,7 @@ import (
 // entryRoles are the roles by number, from 1.
 var entryRoles = [...]string{"primary", "standby"}
 
-func appendEntry(b []byte, e *federation.Entry) []byte {
+func appendEntry(b []byte, e *federation.DNSEntry) []byte {
 	role := slices.Index(entryRoles[:], e.Role) + 1
 	if role == 0 {
 		return b
@@ -30,7 +30,7 @@ func appendEntry(b []byte, e *federation.Entry) []byte {
 
 // decodeEntry reads an entry. One with a role of a later version is none that
 // this version could treat rightly: the zero one.
-func decodeEntry(body []byte) (e federation.Entry, err error) {
+func decodeEntry(body []byte) (e federation.DNSEntry, err error) {
 	var role uint64
 	var addresses []netip.Addr
 	err = eachField(body, func(f field) (err error) {
@@ -62,11 +62,11 @@ func decodeEntry(body []byte) (e federation.Entry, err error) {
 	})
 	switch {
 	case err != nil:
-		return federation.Entry{}, err
+		return federation.DNSEntry{}, err
 	case role == 0 || role > uint64(len(entryRoles)):
-		return federation.Entry{}, nil
+		return federation.DNSEntry{}, nil
 	case len(addresses) == 0 || e.Port == 0 || e.Weight == 0:
-		return federation.Entry{}, fmt.Errorf("%w: entry", errMalformed)
+		return federation.DNSEntry{}, fmt.Errorf("%w: entry", errMalformed)
 	}
 	e.Role, e.Addresses = entryRoles[role-1], federation.AddressesOf(addresses)
 	return e, nil

@@ -284,7 +284,7 @@ func TestForgeriesAreCorrected(t *testing.T) {
 			}
 			for i, n := range nodes {
 				n.gossip.SetKnown(known, true)
-				n.gossip.SetState(State{Revision: int64(10 + i), Share: 1 + i})
+				n.gossip.SetState(State{Revision: int64(10 + i), DNSWeight: 1 + i})
 				n.gossip.PublishHealth(unhealthy(subject, 1))
 				n.gossip.PublishLoad(subject, int64(5+i))
 			}
@@ -297,7 +297,7 @@ func TestForgeriesAreCorrected(t *testing.T) {
 							continue
 						}
 						e := n.edge(id)
-						if e.Status != federation.EdgeAlive || e.Revision != int64(10+i) || e.Share != 1+i || e.Zone != "zone-"+id {
+						if e.Status != federation.EdgeAlive || e.Revision != int64(10+i) || e.DNSWeight != 1+i || e.Zone != "zone-"+id {
 							return fmt.Sprintf("%s has %+v", n.gossip.opts.Self.ID, e)
 						}
 						n.mu.Lock()

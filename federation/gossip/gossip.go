@@ -33,12 +33,12 @@ var ErrNotAlive = errors.New("edge is not alive")
 
 // State is what this edge tells the others of itself.
 type State struct {
-	Revision int64         // etcd revision applied
-	Clock    uint64        // Lamport time
-	Digest   string        // over its etcd-confirmed facts, at most 128 bytes
-	Config   string        // hash of its documents, at most 128 bytes
-	Lag      time.Duration // how long its registry view is behind
-	Share    int           // weight of this edge's entry in DNS, at most federation.MaxWeight; 0: it is out of service
+	Revision  int64         // etcd revision applied
+	Clock     uint64        // Lamport time
+	Digest    string        // over its etcd-confirmed facts, at most 128 bytes
+	Config    string        // hash of its documents, at most 128 bytes
+	Lag       time.Duration // how long its registry view is behind
+	DNSWeight int           // weight of this edge's entry in DNS, at most federation.MaxWeight; 0: it is out of service
 	// EntryState is that entry's.
 	EntryState federation.EntryState
 	// ConsulStale says that this edge cannot keep its entry in Consul up to date.
@@ -204,7 +204,7 @@ func printable(text string) string {
 // with the next gossip interval.
 func (g *Gossip) SetState(s State) {
 	s.Digest, s.Config = clip(s.Digest), clip(s.Config)
-	s.Share = min(max(s.Share, 0), federation.MaxWeight)
+	s.DNSWeight = min(max(s.DNSWeight, 0), federation.MaxWeight)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.state == s {
@@ -216,7 +216,7 @@ func (g *Gossip) SetState(s State) {
 	g.dirty = g.dirty || was != s
 	g.state = s
 	g.self.Revision, g.self.Clock, g.self.Digest, g.self.Config = s.Revision, s.Clock, s.Digest, s.Config
-	g.self.Lag, g.self.Share, g.self.EntryState = federation.Duration(s.Lag), s.Share, s.EntryState
+	g.self.Lag, g.self.DNSWeight, g.self.EntryState = federation.Duration(s.Lag), s.DNSWeight, s.EntryState
 	g.self.ConsulStale = s.ConsulStale
 }
 

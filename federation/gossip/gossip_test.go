@@ -161,7 +161,7 @@ func TestStateReachesAll(t *testing.T) {
 func TestStateOfOlderVersions(t *testing.T) {
 	nodes := startCluster(t, 2, nil, nil)
 	says := func(share int, want federation.EntryState) {
-		nodes[1].gossip.SetState(State{Share: share})
+		nodes[1].gossip.SetState(State{DNSWeight: share})
 		eventually(t, want.String(), func() bool { return nodes[0].edge("e1").EntryState == want })
 	}
 	says(35, federation.EntryInService)
@@ -481,10 +481,10 @@ func TestOneWayEdgesAreHeard(t *testing.T) {
 	if heard := nodes[0].gossip.Heard("e1"); heard.After(cut) {
 		t.Errorf("e1 was heard %s after it was cut off", heard.Sub(cut))
 	}
-	nodes[0].gossip.SetState(State{Share: 35, EntryState: federation.EntryInService})
+	nodes[0].gossip.SetState(State{DNSWeight: 35, EntryState: federation.EntryInService})
 	eventually(t, "what e0 says of its entry is heard", func() bool {
 		e := nodes[1].edge("e0")
-		return e.Status == federation.EdgeDead && e.Share == 35 && e.EntryState == federation.EntryInService
+		return e.Status == federation.EdgeDead && e.DNSWeight == 35 && e.EntryState == federation.EntryInService
 	})
 	if nodes[0].gossip.Heard("e0") != (time.Time{}) || nodes[0].gossip.Heard("nobody") != (time.Time{}) {
 		t.Error("heard of who cannot be")

@@ -78,7 +78,7 @@ func TestMessagesComeBackAsTheyWere(t *testing.T) {
 	edge := federation.Edge{
 		ID: "e1", Incarnation: 7, Data: "10.0.0.1:8081", Admin: "https://10.0.0.1:9081", Peer: "10.0.0.1:7443",
 		Locality: federation.Locality{Cluster: "c", Zone: "az1", Region: "east"},
-		Entry: federation.Entry{Role: "standby", Port: 443, Weight: 50, TLS: true, Addresses: federation.AddressesOf(
+		DNSEntry: federation.DNSEntry{Role: "standby", Port: 443, Weight: 50, TLS: true, Addresses: federation.AddressesOf(
 			[]netip.Addr{netip.MustParseAddr("203.0.113.5"), netip.MustParseAddr("2001:db8::5")})},
 	}
 	if got, name, err := decodeMeta(encodeMeta("grayfed", &edge)); err != nil || name != "grayfed" || got != edge {
@@ -96,7 +96,7 @@ func TestEntries(t *testing.T) {
 	if e, err := decodeEntry(appendNumber(good(), tagEntryRole, 1)); err != nil || e.Role != "primary" {
 		t.Errorf("good: %+v, %v", e, err)
 	}
-	if e, err := decodeEntry(appendNumber(good(), tagEntryRole, 3)); err != nil || e != (federation.Entry{}) {
+	if e, err := decodeEntry(appendNumber(good(), tagEntryRole, 3)); err != nil || e != (federation.DNSEntry{}) {
 		t.Errorf("of a later version: %+v, %v", e, err)
 	}
 	many := appendNumber(good(), tagEntryRole, 1)

@@ -16,7 +16,7 @@ func encodeMeta(name string, e *federation.Edge) []byte {
 	b = appendText(b, tagMetaZone, e.Zone)
 	b = appendText(b, tagMetaRegion, e.Region)
 	b = appendText(b, tagMetaData, e.Data)
-	b = appendEntry(b, &e.Entry)
+	b = appendEntry(b, &e.DNSEntry)
 	b = appendText(b, tagMetaAdmin, e.Admin)
 	return appendText(b, tagMetaPeer, e.Peer)
 }
@@ -45,7 +45,7 @@ func decodeMeta(data []byte) (e federation.Edge, name string, err error) {
 		case tagMetaPeer:
 			e.Peer, err = f.text(512)
 		case tagMetaEntry:
-			e.Entry, err = decodeEntry(f.value)
+			e.DNSEntry, err = decodeEntry(f.value)
 		default:
 			err = o.read(f)
 		}

@@ -47,7 +47,7 @@ func (p *peer) hear(b *beat, now time.Time) bool {
 	p.heard.seq, p.heard.at = b.seq, now
 	was := p.edge
 	if p.edge.Status == federation.EdgeDead {
-		p.edge.Share, p.edge.EntryState = int(b.share), b.state()
+		p.edge.DNSWeight, p.edge.EntryState = int(b.share), b.state()
 	}
 	return p.edge != was
 }

@@ -195,7 +195,7 @@ func (g *Gossip) takeBeat(b *beat, raw []byte, now time.Time) bool {
 	p.beats.raw = bytes.Clone(raw)
 	was := p.edge
 	p.edge.Revision, p.edge.Clock, p.edge.Digest, p.edge.Config = b.revision, b.clock, b.digest, b.config
-	p.edge.Lag, p.edge.Share, p.edge.EntryState = federation.Duration(b.lag), int(b.share), b.state()
+	p.edge.Lag, p.edge.DNSWeight, p.edge.EntryState = federation.Duration(b.lag), int(b.share), b.state()
 	p.edge.ConsulStale = b.stale
 	if was != p.edge {
 		g.effects.edges = append(g.effects.edges, p.edge)

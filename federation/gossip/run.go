@@ -196,7 +196,7 @@ func (g *Gossip) summary() *beat {
 		count:    g.own.count,
 		hash:     g.own.hash,
 		leaving:  g.leaving,
-		share:    uint64(g.state.Share),
+		share:    uint64(g.state.DNSWeight),
 		entry:    g.state.EntryState,
 		stale:    g.state.ConsulStale,
 	}
