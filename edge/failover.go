@@ -93,7 +93,7 @@ func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error
 	// A probe has ended when the next heartbeat comes.
 	f.probes.timeout = f.options.Heartbeat * 9 / 10
 	f.tracker = failover.NewTracker(failover.TrackerOptions{
-		Self: e.self.ID, Options: &f.options, MeetWithin: gossipTiming(e.process.Gossip).MeetWithin(), Refuses: e.peers.refuses,
+		Self: e.self.ID, Options: &f.options, MeetWithin: gossipTiming(e.process.Gossip).JoinWithin(), Refuses: e.peers.refuses,
 	})
 	if err := f.newPublisher(reg); err != nil {
 		return err
@@ -251,7 +251,7 @@ func (f *dnsFailover) run(ctx context.Context) error {
 // hears reports whether packets of an edge got here recently, even if gossip
 // considers it dead.
 func (f *dnsFailover) hears(edge string) bool {
-	return time.Since(f.edge.gossip.Heard(edge)) <= time.Duration(f.options.Misses)*max(f.options.Heartbeat, gossip.SignInterval)
+	return time.Since(f.edge.gossip.LastSeen(edge)) <= time.Duration(f.options.Misses)*max(f.options.Heartbeat, gossip.KeepaliveInterval)
 }
 
 // picture is the last one. Before the first, the edge is not ready.

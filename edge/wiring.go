@@ -28,7 +28,7 @@ func (e *Edge) edgeChanged(edge federation.Edge, gone bool) {
 		e.catalog.PutEdge(edge)
 	}
 	if gone || edge.Status == federation.EdgeUnknown {
-		e.gossip.SetKnown(e.peers.addresses())
+		e.gossip.SetJoinAddresses(e.peers.addresses())
 	}
 }
 
@@ -140,7 +140,7 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 			e.peers.setAnswered(status.Synced && status.StaleSince.IsZero())
 			e.peers.expire()
 			e.addresses.update()
-			e.gossip.SetKnown(e.peers.addresses())
+			e.gossip.SetJoinAddresses(e.peers.addresses())
 			e.gateway.Refresh(now)
 			e.logLimit.flush(now)
 			e.announce(e.catalog.Snapshot())

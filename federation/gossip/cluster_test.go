@@ -145,7 +145,7 @@ func startNode(t testing.TB, id string, change func(*Options)) *node {
 			defer n.mu.Unlock()
 			n.relays = append(n.relays, key)
 		},
-		OnRefused: func(key federation.Key) {
+		OnRejected: func(key federation.Key) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.refused = append(n.refused, key)

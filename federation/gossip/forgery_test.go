@@ -283,7 +283,7 @@ func TestForgeriesAreCorrected(t *testing.T) {
 				known[n.gossip.opts.Self.ID] = n.gossip.Address()
 			}
 			for i, n := range nodes {
-				n.gossip.SetKnown(known, true)
+				n.gossip.SetJoinAddresses(known, true)
 				n.gossip.SetState(State{Revision: int64(10 + i), DNSWeight: 1 + i})
 				n.gossip.PublishHealth(unhealthy(subject, 1))
 				n.gossip.PublishLoad(subject, int64(5+i))

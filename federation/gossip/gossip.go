@@ -267,9 +267,9 @@ func (g *Gossip) RelayHeartbeat(ctx context.Context, edgeID string, key federati
 	return g.sendKey(ctx, kindRelay, edgeID, key)
 }
 
-// ForwardRefusedHeartbeat tells the edge that owns an instance that a heartbeat of it was
+// ForwardRejectedHeartbeat tells the edge that owns an instance that a heartbeat of it was
 // refused here. Else it is like [Gossip.ForwardHeartbeat].
-func (g *Gossip) ForwardRefusedHeartbeat(ctx context.Context, edgeID string, key federation.Key) error {
+func (g *Gossip) ForwardRejectedHeartbeat(ctx context.Context, edgeID string, key federation.Key) error {
 	return g.sendKey(ctx, kindRefused, edgeID, key)
 }
 
@@ -357,10 +357,10 @@ func (g *Gossip) Alive(id string) bool {
 	return p != nil && p.alive()
 }
 
-// Heard is when the edge was heard last, also while membership holds it for
+// LastSeen is when the edge was heard last, also while membership holds it for
 // dead: then it says so itself every [SignInterval], as long as its packets get
 // here. Zero: never.
-func (g *Gossip) Heard(id string) time.Time {
+func (g *Gossip) LastSeen(id string) time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := g.peers[id]; p != nil {

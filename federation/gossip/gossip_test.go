@@ -202,7 +202,7 @@ func TestHeartbeatIsForwarded(t *testing.T) {
 		defer nodes[1].mu.Unlock()
 		return len(nodes[1].relays) == 1 && nodes[1].relays[0] == subject && len(nodes[1].heartbeats) == 1
 	})
-	if err := nodes[0].gossip.ForwardRefusedHeartbeat(context.Background(), "e1", subject); err != nil {
+	if err := nodes[0].gossip.ForwardRejectedHeartbeat(context.Background(), "e1", subject); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "refused heartbeat arrives, as such", func() bool {
@@ -452,15 +452,15 @@ func TestKnownAddressesAreTried(t *testing.T) {
 			return false
 		}
 	}
-	g.SetKnown(map[string]string{"e1": "10.0.0.1:7946", "e2": "10.0.0.2:7946"}, true)
+	g.SetJoinAddresses(map[string]string{"e1": "10.0.0.1:7946", "e2": "10.0.0.2:7946"}, true)
 	if !kicked() {
 		t.Error("new addresses are not tried")
 	}
-	g.SetKnown(map[string]string{"e1": "10.0.0.1:7946", "e2": "10.0.0.2:7946"}, true)
+	g.SetJoinAddresses(map[string]string{"e1": "10.0.0.1:7946", "e2": "10.0.0.2:7946"}, true)
 	if kicked() {
 		t.Error("the same addresses count as new")
 	}
-	g.SetKnown(map[string]string{"e1": "10.0.0.1:7946", "e2": "10.0.0.3:7946"}, true)
+	g.SetJoinAddresses(map[string]string{"e1": "10.0.0.1:7946", "e2": "10.0.0.3:7946"}, true)
 	if !kicked() {
 		t.Error("a new address is not tried")
 	}
@@ -477,8 +477,8 @@ func TestOneWayEdgesAreHeard(t *testing.T) {
 		return nodes[0].edge("e1").Status == federation.EdgeDead && nodes[1].edge("e0").Status == federation.EdgeDead
 	})
 	cut := time.Now()
-	eventually(t, "e0 is heard", func() bool { return nodes[1].gossip.Heard("e0").Sub(cut) > 2*SignInterval })
-	if heard := nodes[0].gossip.Heard("e1"); heard.After(cut) {
+	eventually(t, "e0 is heard", func() bool { return nodes[1].gossip.LastSeen("e0").Sub(cut) > 2*KeepaliveInterval })
+	if heard := nodes[0].gossip.LastSeen("e1"); heard.After(cut) {
 		t.Errorf("e1 was heard %s after it was cut off", heard.Sub(cut))
 	}
 	nodes[0].gossip.SetState(State{DNSWeight: 35, EntryState: federation.EntryInService})
@@ -486,7 +486,7 @@ func TestOneWayEdgesAreHeard(t *testing.T) {
 		e := nodes[1].edge("e0")
 		return e.Status == federation.EdgeDead && e.DNSWeight == 35 && e.EntryState == federation.EntryInService
 	})
-	if nodes[0].gossip.Heard("e0") != (time.Time{}) || nodes[0].gossip.Heard("nobody") != (time.Time{}) {
+	if nodes[0].gossip.LastSeen("e0") != (time.Time{}) || nodes[0].gossip.LastSeen("nobody") != (time.Time{}) {
 		t.Error("heard of who cannot be")
 	}
 }

@@ -17,12 +17,12 @@ type known struct {
 	only      bool
 }
 
-// SetKnown gives the gossip addresses of the edges in the registry, by id. Those
+// SetJoinAddresses gives the gossip addresses of the edges in the registry, by id. Those
 // that are not alive are tried for ever; ill-formed addresses are not. With only,
 // no other edge counts: it is shown to nobody, and nothing that it says is taken.
 // Without only, every edge counts that was not refused before.
 // The map must not be changed afterwards.
-func (g *Gossip) SetKnown(addresses map[string]string, only bool) {
+func (g *Gossip) SetJoinAddresses(addresses map[string]string, only bool) {
 	before := g.known.Load()
 	if before.only == only && maps.Equal(before.addresses, addresses) {
 		return

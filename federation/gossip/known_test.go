@@ -13,7 +13,7 @@ import (
 // once it is registered, it counts without being met again.
 func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	n0 := startNode(t, "e0", nil)
-	n0.gossip.SetKnown(nil, true)
+	n0.gossip.SetJoinAddresses(nil, true)
 	n1 := startNode(t, "e1", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
 	n1.gossip.PublishHealth(unhealthy(subject, 1))
 	n1.gossip.PublishLoad(subject, 7)
@@ -26,17 +26,17 @@ func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	n0.mu.Unlock()
 
 	rejoins := n0.gossip.Stats().Rejoins
-	n0.gossip.SetKnown(map[string]string{"e1": "ill-formed"}, true)
+	n0.gossip.SetJoinAddresses(map[string]string{"e1": "ill-formed"}, true)
 	eventually(t, "its record counts", func() bool { return n0.record("e1", subject).Status == federation.Unhealthy })
 	if n := n0.gossip.Stats().Rejoins; n != rejoins {
 		t.Errorf("it was joined again, %d times", n-rejoins)
 	}
 
-	n0.gossip.SetKnown(nil, true)
+	n0.gossip.SetJoinAddresses(nil, true)
 	eventually(t, "it does not count any more", func() bool {
 		return !n0.gossip.Alive("e1") && n0.record("e1", subject).Status == federation.HealthUnknown && len(n0.gossip.Edges()) == 1
 	})
-	n0.gossip.SetKnown(nil, false)
+	n0.gossip.SetJoinAddresses(nil, false)
 	startNode(t, "e2", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
 	eventually(t, "without a registry, a new edge counts", func() bool { return n0.gossip.Alive("e2") })
 	unknown = n0.gossip.Stats().Unknown
@@ -44,7 +44,7 @@ func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	if n0.gossip.Alive("e1") {
 		t.Error("an edge that the registry did not know counts once the registry is away")
 	}
-	n0.gossip.SetKnown(map[string]string{"e1": "ill-formed"}, false)
+	n0.gossip.SetJoinAddresses(map[string]string{"e1": "ill-formed"}, false)
 	eventually(t, "it has registered", func() bool { return n0.gossip.Alive("e1") })
 }
 
@@ -58,7 +58,7 @@ func TestStrangersTakeNoPlace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g.SetKnown(map[string]string{"e1": "127.0.0.1:1"}, c.only)
+		g.SetJoinAddresses(map[string]string{"e1": "127.0.0.1:1"}, c.only)
 		d := &delegate{gossip: g}
 		g.membership.follow(d)
 		join := func(id string) error {

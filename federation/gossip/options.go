@@ -84,11 +84,11 @@ func (t Timing) RecordTTL() time.Duration {
 	return missedRefreshes*t.withDefaults().RefreshInterval + t.withDefaults().RefreshInterval/2
 }
 
-// MeetWithin is how long it takes at most to meet an edge that lives and whose
+// JoinWithin is how long it takes at most to meet an edge that lives and whose
 // address is known: the longest pause between two attempts, and the two
 // exchanges of one. It holds while names of peers resolve at once and no more
 // edges are away than are tried side by side.
-func (t Timing) MeetWithin() time.Duration {
+func (t Timing) JoinWithin() time.Duration {
 	t = t.withDefaults()
 	return t.RejoinMax + 2*t.StreamTimeout
 }
@@ -188,8 +188,8 @@ type Options struct {
 	OnHeartbeat func(federation.Key)
 	// OnRelay gets heartbeats of an edge that etcd does not answer.
 	OnRelay func(federation.Key)
-	// OnRefused gets heartbeats that another edge refused.
-	OnRefused func(federation.Key)
+	// OnRejected gets heartbeats that another edge refused.
+	OnRejected func(federation.Key)
 	// OnLoad gets how many requests another edge has in flight to an
 	// endpoint; 0 when it has none or is gone.
 	OnLoad func(edge string, endpoint federation.Key, inFlight int64)
@@ -223,8 +223,8 @@ func (o Options) withDefaults() Options {
 	if o.OnRelay == nil {
 		o.OnRelay = func(federation.Key) {}
 	}
-	if o.OnRefused == nil {
-		o.OnRefused = func(federation.Key) {}
+	if o.OnRejected == nil {
+		o.OnRejected = func(federation.Key) {}
 	}
 	if o.OnLoad == nil {
 		o.OnLoad = func(string, federation.Key, int64) {}

@@ -122,7 +122,7 @@ func (g *Gossip) callOut() {
 		g.opts.OnRelay(key)
 	}
 	for _, key := range e.refused {
-		g.opts.OnRefused(key)
+		g.opts.OnRejected(key)
 	}
 	if len(e.signs) > 0 {
 		g.mu.Lock()

@@ -154,7 +154,7 @@ func (g *Gossip) keepUp(now time.Time) {
 		}
 	}
 	g.announceLoads()
-	signs := now.Sub(g.signsAt) >= SignInterval
+	signs := now.Sub(g.signsAt) >= KeepaliveInterval
 	if signs {
 		g.signsAt = now
 	}
@@ -166,10 +166,10 @@ func (g *Gossip) keepUp(now time.Time) {
 	}
 }
 
-// SignInterval is how often an edge tells each one that it holds for dead that
+// KeepaliveInterval is how often an edge tells each one that it holds for dead that
 // it is alive itself, without an answer: where packets pass one way only,
 // memberlist, which waits for answers, has both dead.
-const SignInterval = 500 * time.Millisecond
+const KeepaliveInterval = 500 * time.Millisecond
 
 // spacing is the least time between two beats. Each beat is passed on by every
 // edge, so it grows with their number.
