@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -29,8 +28,7 @@ func (e *Edge) openAdmin(ctx context.Context, reg *prometheus.Registry) error {
 		MaxInstances:     e.process.Registration.MaxInstancesPerService,
 		Self:             e.self,
 		Catalog:          e.catalog,
-		Registrar:        registrar{e},
-		Heartbeats:       registrar{e},
+		Registry:         func() admin.Registry { return e.registry },
 		Status:           status{e},
 		Documents:        documents{e},
 		Certificates:     e.certificates,
@@ -52,62 +50,6 @@ func (e *Edge) openAdmin(ctx context.Context, reg *prometheus.Registry) error {
 	e.opened.push("admin sockets", e.admin.Close)
 	return nil
 }
-
-// registrar gives the registry to the HTTP API, in its words.
-type registrar struct{ edge *Edge }
-
-var (
-	_ admin.Registrar  = registrar{}
-	_ admin.Heartbeats = registrar{}
-)
-
-func (r registrar) Register(ctx context.Context, i federation.Instance, o admin.WriteOptions) (federation.Instance, error) {
-	stored, err := r.edge.registry.Register(ctx, i, registry.PutOptions(o))
-	return stored, apiError(err)
-}
-
-func (r registrar) Deregister(ctx context.Context, key federation.Key, o admin.WriteOptions) (queued bool, err error) {
-	queued, err = r.edge.registry.Deregister(ctx, key, registry.PutOptions(o))
-	return queued, apiError(err)
-}
-
-func (r registrar) Update(ctx context.Context, key federation.Key, u federation.InstanceUpdate, o admin.WriteOptions) (federation.Instance, error) {
-	stored, err := r.edge.registry.Update(ctx, key, u, registry.PutOptions(o))
-	return stored, apiError(err)
-}
-
-func (r registrar) Heartbeat(ctx context.Context, key federation.Key) error {
-	return apiError(r.edge.registry.Heartbeat(ctx, key))
-}
-
-func (r registrar) RejectedHeartbeat(key federation.Key) { r.edge.registry.RejectedHeartbeat(key) }
-
-// apiError says in the API's words what the registry refused.
-func apiError(err error) error {
-	if owned, ok := errors.AsType[*registry.OwnedError](err); ok {
-		return &admin.OwnedError{Owner: owned.Owner}
-	}
-	for ours, theirs := range map[error]error{
-		registry.ErrNotFound:           admin.ErrNotFound,
-		registry.ErrPreconditionFailed: admin.ErrPreconditionFailed,
-		registry.ErrConflict:           admin.ErrConflict,
-		registry.ErrUnavailable:        admin.ErrUnavailable,
-	} {
-		if errors.Is(err, ours) {
-			return refusal{kind: theirs, err: err}
-		}
-	}
-	return err
-}
-
-// refusal is an error in the registry's words and of the API's kind.
-type refusal struct{ kind, err error }
-
-// Error does not say the kind, which the words say already.
-func (r refusal) Error() string { return r.err.Error() }
-
-// Unwrap tells both.
-func (r refusal) Unwrap() []error { return []error{r.kind, r.err} }
 
 // status says how this edge is.
 type status struct{ edge *Edge }

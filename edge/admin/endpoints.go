@@ -118,7 +118,7 @@ func (s *Server) noteRefused(r *http.Request, err error) {
 	}
 	var match mux.RouteMatch
 	if s.router.Match(r, &match) && match.MatchErr == nil && s.endpoints[match.Route.GetName()].heartbeat {
-		s.opts.Heartbeats.RejectedHeartbeat((&call{vars: match.Vars}).key())
+		s.opts.Registry().RejectedHeartbeat((&call{vars: match.Vars}).key())
 	}
 }
 

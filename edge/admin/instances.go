@@ -11,6 +11,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry"
 )
 
 // view returns what this edge knows of the instances and, while etcd does not confirm it,
@@ -55,7 +56,7 @@ func (s *Server) getInstance(w http.ResponseWriter, c *call) error {
 	}
 	e := snap.Endpoint(c.key())
 	if e == nil {
-		return ErrNotFound
+		return registry.ErrNotFound
 	}
 	s.replyJSON(w, http.StatusOK, s.wireEndpoint(e))
 	return nil
@@ -139,7 +140,7 @@ func (s *Server) putInstance(w http.ResponseWriter, c *call) error {
 			return err
 		}
 	}
-	stored, err := s.opts.Registrar.Register(c.Context(), instance, options)
+	stored, err := s.opts.Registry().Register(c.Context(), instance, options)
 	if err != nil {
 		return err
 	}
@@ -259,7 +260,7 @@ func (s *Server) deleteInstance(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
-	queued, err := s.opts.Registrar.Deregister(c.Context(), c.key(), options)
+	queued, err := s.opts.Registry().Deregister(c.Context(), c.key(), options)
 	switch {
 	case err != nil:
 		return err
@@ -275,7 +276,7 @@ func (s *Server) postHeartbeat(w http.ResponseWriter, c *call) error {
 	if err := s.emptyBody(w, c); err != nil {
 		return err
 	}
-	if err := s.opts.Heartbeats.Heartbeat(c.Context(), c.key()); err != nil {
+	if err := s.opts.Registry().Heartbeat(c.Context(), c.key()); err != nil {
 		return err
 	}
 	if e := s.opts.Catalog.Snapshot().Endpoint(c.key()); e != nil {
@@ -306,7 +307,7 @@ func (s *Server) patchInstance(w http.ResponseWriter, c *call) error {
 	if len(wrong) > 0 {
 		return wrong
 	}
-	stored, err := s.opts.Registrar.Update(c.Context(), c.key(), update, options)
+	stored, err := s.opts.Registry().Update(c.Context(), c.key(), update, options)
 	if err != nil {
 		return err
 	}
@@ -333,7 +334,7 @@ func (s *Server) replyStored(w http.ResponseWriter, status int, i *federation.In
 }
 
 // emptyWrite is for writes without a body.
-func (s *Server) emptyWrite(w http.ResponseWriter, c *call) (WriteOptions, error) {
+func (s *Server) emptyWrite(w http.ResponseWriter, c *call) (registry.PutOptions, error) {
 	options, err := s.writeOptions(c)
 	if err != nil {
 		return options, err
@@ -345,7 +346,7 @@ func (s *Server) emptyWrite(w http.ResponseWriter, c *call) (WriteOptions, error
 // have. Some clients send {} for nothing.
 func (s *Server) emptyBody(w http.ResponseWriter, c *call) error {
 	if key := c.key(); !federation.ValidName(key.Service) || !federation.ValidName(key.ID) {
-		return ErrNotFound
+		return registry.ErrNotFound
 	}
 	data, err := s.readBody(w, c.Request)
 	if err != nil || data == nil {
@@ -360,8 +361,8 @@ func (s *Server) emptyBody(w http.ResponseWriter, c *call) error {
 
 // writeOptions reads the preconditions (RFC 9110, 13.1). The revision is the
 // entity tag, and it is strong.
-func (s *Server) writeOptions(c *call) (WriteOptions, error) {
-	options := WriteOptions{Actor: c.actor}
+func (s *Server) writeOptions(c *call) (registry.PutOptions, error) {
+	options := registry.PutOptions{Actor: c.actor}
 	if c.services != nil {
 		options.Allow = func(size int) error { return s.writes.allow(c.key().Service, size) }
 	}
@@ -378,7 +379,7 @@ func (s *Server) writeOptions(c *call) (WriteOptions, error) {
 	}
 	revision, err := strconv.ParseInt(tag[1:len(tag)-1], 10, 64)
 	if err != nil || revision < 1 {
-		return options, ErrPreconditionFailed // well formed, and no revision of anything
+		return options, registry.ErrPreconditionFailed // well formed, and no revision of anything
 	}
 	options.IfMatch = revision
 	return options, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry"
 )
 
 const u1 = "/v1/services/user-service/instances/u-1"
@@ -312,11 +313,11 @@ func TestRegistryErrors(t *testing.T) {
 		status int
 		kind   api.ProblemType
 	}{
-		{fmt.Errorf("register: %w", &OwnedError{Owner: "az2-edge"}), http.StatusConflict, api.ProblemOwned},
-		{fmt.Errorf("register: %w", ErrConflict), http.StatusConflict, api.ProblemConflict},
-		{fmt.Errorf("register: %w", ErrPreconditionFailed), http.StatusPreconditionFailed, api.ProblemRevision},
-		{fmt.Errorf("register: %w", ErrUnavailable), http.StatusServiceUnavailable, api.ProblemUnavailable},
-		{fmt.Errorf("drain: %w", ErrNotFound), http.StatusNotFound, api.ProblemNoInstance},
+		{fmt.Errorf("register: %w", &registry.OwnedError{Owner: "az2-edge"}), http.StatusConflict, api.ProblemOwned},
+		{fmt.Errorf("register: %w", registry.ErrConflict), http.StatusConflict, api.ProblemConflict},
+		{fmt.Errorf("register: %w", registry.ErrPreconditionFailed), http.StatusPreconditionFailed, api.ProblemRevision},
+		{fmt.Errorf("register: %w", registry.ErrUnavailable), http.StatusServiceUnavailable, api.ProblemUnavailable},
+		{fmt.Errorf("drain: %w", registry.ErrNotFound), http.StatusNotFound, api.ProblemNoInstance},
 		{federation.FieldErrors{{Field: "protocol", Found: "x", Allowed: "y"}}, http.StatusUnprocessableEntity, api.ProblemFields},
 		{errors.New("password is hunter2"), http.StatusInternalServerError, api.ProblemBlank},
 	} {

@@ -16,6 +16,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/guard"
+	"github.com/grayfed/grayfed/registry"
 )
 
 // Catalog is the view that answers are made from: a *federation.Catalog.
@@ -27,32 +28,14 @@ type Catalog interface {
 
 var _ Catalog = (*federation.Catalog)(nil)
 
-// Registrar writes to the registry. Its errors wrap those of this package, or
-// are a federation.FieldErrors; any other is answered with 500 and logged. A
-// write that is queued until etcd answers returns an instance with revision 0.
-type Registrar interface {
-	Register(ctx context.Context, i federation.Instance, o WriteOptions) (federation.Instance, error)
-	Deregister(ctx context.Context, key federation.Key, o WriteOptions) (queued bool, err error)
-	Update(ctx context.Context, key federation.Key, u federation.InstanceUpdate, o WriteOptions) (federation.Instance, error)
-}
-
-// WriteOptions go with a write.
-type WriteOptions struct {
-	// IfMatch is the revision that the instance must have; 0: any.
-	IfMatch int64
-	// Actor says who asked, for the audit.
-	Actor string
-	// Allow is asked once before something is written to etcd, with its size in bytes. The write
-	// ends with its error. nil allows everything.
-	Allow func(size int) error
-}
-
-// Heartbeats takes the instances' signs of life, with the errors of Registrar.
-type Heartbeats interface {
-	Heartbeat(ctx context.Context, key federation.Key) error
-	// RejectedHeartbeat notes that a heartbeat came and was refused: the instance is not
-	// silent. It does not block.
-	RejectedHeartbeat(key federation.Key)
+// Registry is the part of [registry.Registry] that the API calls. Errors other than that
+// package's and federation.FieldErrors are logged and answered with 500.
+type Registry interface {
+	Register(context.Context, federation.Instance, registry.PutOptions) (federation.Instance, error)
+	Deregister(context.Context, federation.Key, registry.PutOptions) (queued bool, err error)
+	Update(context.Context, federation.Key, federation.InstanceUpdate, registry.PutOptions) (federation.Instance, error)
+	Heartbeat(context.Context, federation.Key) error
+	RejectedHeartbeat(federation.Key)
 }
 
 // Status says how this edge is.
@@ -106,12 +89,12 @@ type Options struct {
 	// MaxInstances is how many instances a service may have before new ones are refused.
 	MaxInstances int
 
-	Self       federation.Edge // this edge: id and locality
-	Catalog    Catalog
-	Registrar  Registrar
-	Heartbeats Heartbeats
-	Status     Status
-	Documents  Documents
+	Self    federation.Edge // this edge: id and locality
+	Catalog Catalog
+	// Registry is first called during Run: creating a registry needs the address that Open binds.
+	Registry  func() Registry
+	Status    Status
+	Documents Documents
 	// Certificates are those of the listeners; nil: none speaks TLS.
 	Certificates func() []api.Certificate
 	Explainer    Explainer
@@ -130,9 +113,9 @@ type Options struct {
 func (o *Options) validate() error {
 	var wrong []error
 	bad := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
-	if o.Catalog == nil || o.Registrar == nil || o.Heartbeats == nil || o.Status == nil || o.Documents == nil ||
+	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil ||
 		o.Explainer == nil || o.Failover == nil || o.Events == nil || o.Ready == nil || o.Gatherer == nil || o.Log == nil {
-		bad("catalog, registrar, heartbeats, status, documents, explainer, failover, events, ready, gatherer and log are required")
+		bad("catalog, registry, status, documents, explainer, failover, events, ready, gatherer and log are required")
 	}
 	if (o.CertFile == "") != (o.KeyFile == "") {
 		bad("certificate and key go together")

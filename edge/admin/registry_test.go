@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -16,48 +15,6 @@ import (
 	"github.com/grayfed/grayfed/registry"
 	"github.com/grayfed/grayfed/registry/etcdtest"
 )
-
-// adapter gives the registry to the server, as an edge does.
-type adapter struct{ *registry.Registry }
-
-var (
-	_ Registrar  = adapter{}
-	_ Heartbeats = adapter{}
-)
-
-func (a adapter) Register(ctx context.Context, i federation.Instance, o WriteOptions) (federation.Instance, error) {
-	stored, err := a.Registry.Register(ctx, i, registry.PutOptions(o))
-	return stored, translate(err)
-}
-
-func (a adapter) Deregister(ctx context.Context, key federation.Key, o WriteOptions) (queued bool, err error) {
-	queued, err = a.Registry.Deregister(ctx, key, registry.PutOptions(o))
-	return queued, translate(err)
-}
-
-func (a adapter) Update(ctx context.Context, key federation.Key, u federation.InstanceUpdate, o WriteOptions) (federation.Instance, error) {
-	stored, err := a.Registry.Update(ctx, key, u, registry.PutOptions(o))
-	return stored, translate(err)
-}
-
-func (a adapter) Heartbeat(ctx context.Context, key federation.Key) error {
-	return translate(a.Registry.Heartbeat(ctx, key))
-}
-
-func translate(err error) error {
-	if owned, ok := errors.AsType[*registry.OwnedError](err); ok {
-		return &OwnedError{Owner: owned.Owner}
-	}
-	for theirs, ours := range map[error]error{
-		registry.ErrNotFound: ErrNotFound, registry.ErrPreconditionFailed: ErrPreconditionFailed,
-		registry.ErrConflict: ErrConflict, registry.ErrUnavailable: ErrUnavailable,
-	} {
-		if errors.Is(err, theirs) {
-			return fmt.Errorf("%w: %w", ours, err)
-		}
-	}
-	return err
-}
 
 // newRegistryRig is a server on a real registry that runs until the test ends.
 func newRegistryRig(t *testing.T, etcd, id string, edits ...func(*Options)) *rig {
@@ -88,7 +45,7 @@ func newRegistryRig(t *testing.T, etcd, id string, edits ...func(*Options)) *rig
 	})
 	r := newRig(t, func(o *Options) {
 		o.Self, o.Catalog = self, catalog
-		o.Registrar, o.Heartbeats = adapter{reg}, adapter{reg}
+		o.Registry = func() Registry { return reg }
 		o.AllowedAddresses = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 		for _, edit := range edits {
 			edit(o)

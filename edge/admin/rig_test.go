@@ -18,6 +18,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry"
 )
 
 const deadline = 20 * time.Second
@@ -52,8 +53,7 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 		MaxInstances:     1000,
 		Self:             federation.Edge{ID: "az1-edge", Locality: federation.Locality{Zone: "az1", Region: "east"}},
 		Catalog:          r.catalog,
-		Registrar:        r.registry,
-		Heartbeats:       r.registry,
+		Registry:         func() Registry { return r.registry },
 		Status:           r.state,
 		Documents:        r.state,
 		Explainer:        r.state,
@@ -235,14 +235,14 @@ func (m *memory) heard() []federation.Key {
 }
 
 // begin is called with the lock held.
-func (m *memory) begin(key federation.Key, o WriteOptions) error {
+func (m *memory) begin(key federation.Key, o registry.PutOptions) error {
 	m.calls++
 	m.actors = append(m.actors, o.Actor)
 	if m.err != nil {
 		return m.err
 	}
 	if current := m.stored[key]; o.IfMatch != 0 && (current == nil || current.Revision != o.IfMatch) {
-		return ErrPreconditionFailed
+		return registry.ErrPreconditionFailed
 	}
 	return nil
 }
@@ -258,7 +258,7 @@ func (m *memory) put(i federation.Instance) federation.Instance {
 	return i
 }
 
-func (m *memory) Register(_ context.Context, i federation.Instance, o WriteOptions) (federation.Instance, error) {
+func (m *memory) Register(_ context.Context, i federation.Instance, o registry.PutOptions) (federation.Instance, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.begin(i.Key, o); err != nil {
@@ -268,14 +268,14 @@ func (m *memory) Register(_ context.Context, i federation.Instance, o WriteOptio
 	return m.put(i), nil
 }
 
-func (m *memory) Deregister(_ context.Context, key federation.Key, o WriteOptions) (queued bool, err error) {
+func (m *memory) Deregister(_ context.Context, key federation.Key, o registry.PutOptions) (queued bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.begin(key, o); err != nil {
 		return false, err
 	}
 	if m.stored[key] == nil {
-		return false, ErrNotFound
+		return false, registry.ErrNotFound
 	}
 	if m.queue {
 		return true, nil
@@ -286,14 +286,14 @@ func (m *memory) Deregister(_ context.Context, key federation.Key, o WriteOption
 	return false, nil
 }
 
-func (m *memory) Update(_ context.Context, key federation.Key, u federation.InstanceUpdate, o WriteOptions) (federation.Instance, error) {
+func (m *memory) Update(_ context.Context, key federation.Key, u federation.InstanceUpdate, o registry.PutOptions) (federation.Instance, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.begin(key, o); err != nil {
 		return federation.Instance{}, err
 	}
 	if m.stored[key] == nil {
-		return federation.Instance{}, ErrNotFound
+		return federation.Instance{}, registry.ErrNotFound
 	}
 	return m.put(u.Apply(*m.stored[key])), nil
 }
@@ -301,11 +301,11 @@ func (m *memory) Update(_ context.Context, key federation.Key, u federation.Inst
 func (m *memory) Heartbeat(_ context.Context, key federation.Key) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.begin(key, WriteOptions{}); err != nil {
+	if err := m.begin(key, registry.PutOptions{}); err != nil {
 		return err
 	}
 	if m.stored[key] == nil {
-		return ErrNotFound
+		return registry.ErrNotFound
 	}
 	m.beats = append(m.beats, key)
 	return nil

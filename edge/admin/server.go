@@ -1,6 +1,6 @@
 // Package admin serves the HTTP API of one edge: package api has the words,
 // openapi.json the contract. It decides nothing: reads are answered from the
-// edge's own snapshot, writes go to the registry behind [Registrar].
+// edge's own snapshot, writes go to the [Registry].
 package admin
 
 import (
