@@ -379,13 +379,13 @@ func (e *Edge) healthOptions(reg prometheus.Registerer) health.Options {
 	return health.Options{
 		Self: e.self.ID, Zone: e.self.Zone, Incarnation: e.self.Incarnation,
 		Probing: health.Probing{
-			Interval: h.Probe.Interval, Timeout: h.Probe.Timeout, Failures: h.Probe.Failures,
+			Interval: h.Probe.Interval, Timeout: h.Probe.Timeout, UnhealthyThreshold: h.Probe.Failures,
 			// By the chain alone where no name is set: addresses are no names.
 			TLS: e.upstreamTLS.Config(""),
 		},
-		Ejection: health.Ejection{
-			ConnectFailures: h.Ejection.ConnectFailures, GatewayFailures: h.Ejection.GatewayFailures,
-			WindowPercent: h.Ejection.WindowPercent, MinRequests: h.Ejection.WindowMinimum,
+		OutlierDetection: health.OutlierDetection{
+			ConsecutiveConnectFailures: h.Ejection.ConnectFailures, ConsecutiveGatewayFailures: h.Ejection.GatewayFailures,
+			FailurePercentageThreshold: h.Ejection.WindowPercent, FailurePercentageRequestVolume: h.Ejection.WindowMinimum,
 		},
 		RefreshInterval: gossipTiming(e.process.Gossip).RefreshInterval,
 		Sink:            e.ownEvidence,

@@ -58,7 +58,7 @@ func TestOutcomes(t *testing.T) {
 // Its requests are a fifth of all, and ejection is as edge.yaml has it by default.
 func TestOneBadURL(t *testing.T) {
 	r := newRig(t, func(o *Options) {
-		o.Monitor = monitorWith(t, health.Ejection{MinRequests: 50})
+		o.Monitor = monitorWith(t, health.OutlierDetection{FailurePercentageRequestVolume: 50})
 		o.PanicThreshold = 50
 	})
 	r.configure(usersConfig(federation.Strict))
@@ -119,7 +119,7 @@ func TestTooLittleTime(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRigOn(t, new(wires), func(o *Options) {
 				firstByID(o)
-				o.Monitor = monitorWith(t, health.Ejection{GatewayFailures: 3})
+				o.Monitor = monitorWith(t, health.OutlierDetection{ConsecutiveGatewayFailures: 3})
 			})
 			config := usersConfig(federation.Strict)
 			config.Routes[0].RequestTimeout, config.Routes[0].Timeouts.Head = total, 500*time.Millisecond

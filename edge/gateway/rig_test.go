@@ -61,12 +61,12 @@ func (l *logged) String() string {
 
 func newMonitor(t testing.TB) *health.Monitor {
 	t.Helper()
-	return monitorWith(t, health.Ejection{})
+	return monitorWith(t, health.OutlierDetection{})
 }
 
-func monitorWith(t testing.TB, ejection health.Ejection) *health.Monitor {
+func monitorWith(t testing.TB, ejection health.OutlierDetection) *health.Monitor {
 	t.Helper()
-	monitor, err := health.NewMonitor(health.Options{Self: "edge-1", Zone: "az1", Incarnation: 1, Ejection: ejection})
+	monitor, err := health.NewMonitor(health.Options{Self: "edge-1", Zone: "az1", Incarnation: 1, OutlierDetection: ejection})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +252,7 @@ const patientFailures = 1000
 func patient(t testing.TB) func(*Options) {
 	return func(o *Options) {
 		firstByID(o)
-		o.Monitor = monitorWith(t, health.Ejection{ConnectFailures: patientFailures, GatewayFailures: patientFailures, MinRequests: 100_000})
+		o.Monitor = monitorWith(t, health.OutlierDetection{ConsecutiveConnectFailures: patientFailures, ConsecutiveGatewayFailures: patientFailures, FailurePercentageRequestVolume: 100_000})
 	}
 }
 

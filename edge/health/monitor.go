@@ -265,7 +265,7 @@ func (m *Monitor) attend(t *Tracker, now time.Time) {
 	}
 	s := t.state
 	if c := cause(t.out.Load()); c != causeNone && s.status != federation.Unhealthy {
-		s.eject(c, t.reason(c, now.UnixNano()), &m.opts.Ejection, at)
+		s.eject(c, t.reason(c, now.UnixNano()), &m.opts.OutlierDetection, at)
 		m.metrics.ejected(c)
 		m.changed(t, now)
 	}

@@ -26,11 +26,11 @@ type Probing struct {
 	Interval time.Duration
 	// Timeout bounds one probe. 2 s.
 	Timeout time.Duration
-	// Failures in a row make an endpoint unhealthy. 3.
-	Failures int
-	// Successes in a row make it well again. 2, as HAProxy's "rise": one
+	// UnhealthyThreshold in a row make an endpoint unhealthy. 3.
+	UnhealthyThreshold int
+	// HealthyThreshold in a row make it well again. 2, as HAProxy's "rise": one
 	// could be luck.
-	Successes int
+	HealthyThreshold int
 	// Concurrency bounds the probes under way; what is due beyond waits.
 	// 256.
 	Concurrency int
@@ -42,27 +42,27 @@ type Probing struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Ejection is when observed failures take an endpoint out. Zero fields mean
+// OutlierDetection is when observed failures take an endpoint out. Zero fields mean
 // their defaults.
 //
 // GatewayFailures and WindowPercent eject an endpoint only if others that can take its
 // requests do better; see [Monitor.SetLanes]. (Envoy ejects whatever reaches its thresholds,
 // up to 10% of a cluster.)
-type Ejection struct {
-	// ConnectFailures in a row eject. 3.
-	ConnectFailures int
-	// GatewayFailures in a row eject: answers 502, 503, 504 and requests
+type OutlierDetection struct {
+	// ConsecutiveConnectFailures in a row eject. 3.
+	ConsecutiveConnectFailures int
+	// ConsecutiveGatewayFailures in a row eject: answers 502, 503, 504 and requests
 	// that broke off. 5, as Envoy's consecutive_gateway_failure.
-	GatewayFailures int
-	// WindowPercent of failures in the last minute eject, when there were
+	ConsecutiveGatewayFailures int
+	// FailurePercentageThreshold of failures in the last minute eject, when there were
 	// MinRequests or more: what comes between successes never makes a row.
 	// 15 (the complement of Envoy's failure_percentage_threshold) and 50.
-	WindowPercent, MinRequests int
-	// Base and Max bound how long an ejection lasts: Base times the number
+	FailurePercentageThreshold, FailurePercentageRequestVolume int
+	// BaseEjectionTime and Max bound how long an ejection lasts: Base times the number
 	// of ejections of late, at most Max. One is forgiven for each Base
 	// without another. 30 s and 300 s (Envoy: base_ejection_time,
 	// max_ejection_time).
-	Base, Max time.Duration
+	BaseEjectionTime, MaxEjectionTime time.Duration
 }
 
 // Recovery is how an endpoint comes back. Zero fields mean their defaults.
@@ -81,9 +81,9 @@ type Options struct {
 	Self, Zone  string
 	Incarnation uint64
 
-	Probing  Probing
-	Ejection Ejection
-	Recovery Recovery
+	Probing          Probing
+	OutlierDetection OutlierDetection
+	Recovery         Recovery
 
 	// RefreshInterval is how often a record is repeated while its endpoint
 	// is watched. 2 s.
@@ -106,22 +106,22 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	p, e, r := &o.Probing, &o.Ejection, &o.Recovery
+	p, e, r := &o.Probing, &o.OutlierDetection, &o.Recovery
 	p.Path = cmp.Or(p.Path, "/healthz")
 	p.Interval = cmp.Or(p.Interval, time.Second)
 	p.Timeout = cmp.Or(p.Timeout, 2*time.Second)
-	p.Failures = cmp.Or(p.Failures, 3)
-	p.Successes = cmp.Or(p.Successes, 2)
+	p.UnhealthyThreshold = cmp.Or(p.UnhealthyThreshold, 3)
+	p.HealthyThreshold = cmp.Or(p.HealthyThreshold, 2)
 	p.Concurrency = cmp.Or(p.Concurrency, 256)
 	if p.Dial == nil {
 		p.Dial = (&net.Dialer{}).DialContext
 	}
-	e.ConnectFailures = cmp.Or(e.ConnectFailures, 3)
-	e.GatewayFailures = cmp.Or(e.GatewayFailures, 5)
-	e.WindowPercent = cmp.Or(e.WindowPercent, 15)
-	e.MinRequests = cmp.Or(e.MinRequests, 50)
-	e.Base = cmp.Or(e.Base, 30*time.Second)
-	e.Max = cmp.Or(e.Max, 300*time.Second)
+	e.ConsecutiveConnectFailures = cmp.Or(e.ConsecutiveConnectFailures, 3)
+	e.ConsecutiveGatewayFailures = cmp.Or(e.ConsecutiveGatewayFailures, 5)
+	e.FailurePercentageThreshold = cmp.Or(e.FailurePercentageThreshold, 15)
+	e.FailurePercentageRequestVolume = cmp.Or(e.FailurePercentageRequestVolume, 50)
+	e.BaseEjectionTime = cmp.Or(e.BaseEjectionTime, 30*time.Second)
+	e.MaxEjectionTime = cmp.Or(e.MaxEjectionTime, 300*time.Second)
 	if r.Steps == nil {
 		r.Steps = []uint8{10, 25, 50, 75}
 	}
@@ -157,15 +157,15 @@ func (o Options) validate() error {
 	}
 	span("probe interval", o.Probing.Interval, 10*time.Millisecond, time.Hour)
 	span("probe timeout", o.Probing.Timeout, time.Millisecond, time.Minute)
-	count("probe failures", o.Probing.Failures, 1000)
-	count("probe successes", o.Probing.Successes, 1000)
+	count("probe failures", o.Probing.UnhealthyThreshold, 1000)
+	count("probe successes", o.Probing.HealthyThreshold, 1000)
 	count("probe concurrency", o.Probing.Concurrency, 100_000)
-	count("connection failures to eject", o.Ejection.ConnectFailures, maxStreak)
-	count("gateway failures to eject", o.Ejection.GatewayFailures, maxStreak)
-	count("window percent", o.Ejection.WindowPercent, 100)
-	count("window requests", o.Ejection.MinRequests, 1_000_000)
-	span("ejection base", o.Ejection.Base, time.Millisecond, time.Hour)
-	span("ejection maximum", o.Ejection.Max, o.Ejection.Base, 24*time.Hour)
+	count("connection failures to eject", o.OutlierDetection.ConsecutiveConnectFailures, maxStreak)
+	count("gateway failures to eject", o.OutlierDetection.ConsecutiveGatewayFailures, maxStreak)
+	count("window percent", o.OutlierDetection.FailurePercentageThreshold, 100)
+	count("window requests", o.OutlierDetection.FailurePercentageRequestVolume, 1_000_000)
+	span("ejection base", o.OutlierDetection.BaseEjectionTime, time.Millisecond, time.Hour)
+	span("ejection maximum", o.OutlierDetection.MaxEjectionTime, o.OutlierDetection.BaseEjectionTime, 24*time.Hour)
 	span("recovery step", o.Recovery.Step, time.Millisecond, time.Hour)
 	for _, s := range o.Recovery.Steps {
 		count("recovery percent", int(s), 99)

@@ -73,13 +73,13 @@ func (f Failure) String() string {
 
 // reason says what requests experienced of an endpoint that they have ejected.
 func (t *Tracker) reason(c cause, now int64) string {
-	h, e := t.experienced(), &t.monitor.opts.Ejection
+	h, e := t.experienced(), &t.monitor.opts.OutlierDetection
 	text := ""
 	switch c {
 	case causeConnect:
-		text = fmt.Sprintf("%d consecutive connections failed", e.ConnectFailures)
+		text = fmt.Sprintf("%d consecutive connections failed", e.ConsecutiveConnectFailures)
 	case causeGateway:
-		text = fmt.Sprintf("%d consecutive requests failed", max(t.streak.Load()>>32, uint64(e.GatewayFailures)))
+		text = fmt.Sprintf("%d consecutive requests failed", max(t.streak.Load()>>32, uint64(e.ConsecutiveGatewayFailures)))
 	case causeWindow:
 		failures, total := h.sums(now)
 		text = fmt.Sprintf("%d%% of %d requests failed in %ds", 100*failures/max(total, 1), total, int(windowSpan.Seconds()))

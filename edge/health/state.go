@@ -73,10 +73,10 @@ func (m moment) add(d time.Duration) moment { return m + moment(d) }
 func (m moment) sub(o moment) time.Duration { return time.Duration(m - o) }
 
 // eject takes the endpoint out for observed failures, which why describes.
-func (s *state) eject(c cause, why string, e *Ejection, now moment) {
+func (s *state) eject(c cause, why string, e *OutlierDetection, now moment) {
 	s.forgive(e, now)
 	s.ejections++
-	span := min(e.Base*time.Duration(s.ejections), e.Max)
+	span := min(e.BaseEjectionTime*time.Duration(s.ejections), e.MaxEjectionTime)
 	s.explain(why)
 	s.answers = s.answers && c != causeConnect
 	s.to(federation.Unhealthy, 0, c, now)
@@ -97,10 +97,10 @@ func (s *state) uneject(now moment) {
 }
 
 // forgive takes one ejection off for every Base without another.
-func (s *state) forgive(e *Ejection, now moment) {
-	for s.ejections > 0 && now.sub(s.forgiven) >= e.Base {
+func (s *state) forgive(e *OutlierDetection, now moment) {
+	for s.ejections > 0 && now.sub(s.forgiven) >= e.BaseEjectionTime {
 		s.ejections--
-		s.forgiven = s.forgiven.add(e.Base)
+		s.forgiven = s.forgiven.add(e.BaseEjectionTime)
 	}
 }
 
@@ -117,11 +117,11 @@ func (s *state) probed(err error, began moment, o *Options, now moment) {
 		s.successes = 0
 		s.failures++
 	}
-	if int(s.failures) >= o.Probing.Failures {
+	if int(s.failures) >= o.Probing.UnhealthyThreshold {
 		s.explain(err.Error())
 	}
 	switch {
-	case int(s.failures) >= o.Probing.Failures && s.status != federation.Unhealthy:
+	case int(s.failures) >= o.Probing.UnhealthyThreshold && s.status != federation.Unhealthy:
 		s.to(federation.Unhealthy, 0, causeProbe, now)
 		s.until = now
 	case ok && s.status == federation.HealthUnknown:
@@ -135,9 +135,9 @@ func (s *state) probed(err error, began moment, o *Options, now moment) {
 func (s *state) mayReturn(o *Options, now moment) bool {
 	switch s.cause {
 	case causeProbe:
-		return int(s.successes) >= o.Probing.Successes
+		return int(s.successes) >= o.Probing.HealthyThreshold
 	case causeConnect:
-		return int(s.successes) >= o.Probing.Successes || s.failures == 0 && now >= s.until
+		return int(s.successes) >= o.Probing.HealthyThreshold || s.failures == 0 && now >= s.until
 	case causeGateway, causeWindow, causeNone:
 		return s.failures == 0 && now >= s.until
 	}

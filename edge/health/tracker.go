@@ -131,7 +131,7 @@ func (t *Tracker) ConnectFailure(now int64) (unreachable bool) {
 	opened := t.failed(h, now)
 	streak := t.streak.Add(1) & lowHalf
 	if !t.Ejected() {
-		if streak >= uint64(t.monitor.opts.Ejection.ConnectFailures) {
+		if streak >= uint64(t.monitor.opts.OutlierDetection.ConsecutiveConnectFailures) {
 			unreachable = t.eject(causeConnect)
 		} else {
 			t.judgeWindow(h, now)
@@ -197,7 +197,7 @@ func (t *Tracker) Close() {
 
 // judgeRow ejects an endpoint for gateway failures in a row.
 func (t *Tracker) judgeRow(h *history, row uint64, now int64) (ejected bool) {
-	wanted := uint64(t.monitor.opts.Ejection.GatewayFailures)
+	wanted := uint64(t.monitor.opts.OutlierDetection.ConsecutiveGatewayFailures)
 	if row < wanted || !h.rowCounts(row, wanted, now) {
 		return false
 	}
@@ -257,9 +257,9 @@ func (h *history) rowCounts(row, wanted uint64, now int64) bool {
 // judgeWindow ejects an endpoint for its share of failures in the last minute, while at
 // least half of the siblings stay in use: it still does a part of the work.
 func (t *Tracker) judgeWindow(h *history, now int64) {
-	e := &t.monitor.opts.Ejection
+	e := &t.monitor.opts.OutlierDetection
 	failures, total := h.sums(now)
-	if total < uint64(e.MinRequests) || failures*100 < total*uint64(e.WindowPercent) {
+	if total < uint64(e.FailurePercentageRequestVolume) || failures*100 < total*uint64(e.FailurePercentageThreshold) {
 		return
 	}
 	own, s := tally{total, failures}, h.siblings.Load()
