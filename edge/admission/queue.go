@@ -61,8 +61,8 @@ func (q *Queue) SetOptions(o Options) {
 // instead of trying first: it would take the place of one that waits.
 func (q *Queue) Waiting() int64 { return q.waiting.Load() }
 
-// Refused counts those that found the queue full.
-func (q *Queue) Refused() uint64 { return q.refused.Load() }
+// Rejected counts those that found the queue full.
+func (q *Queue) Rejected() uint64 { return q.refused.Load() }
 
 // Timeouts counts those that waited in vain.
 func (q *Queue) Timeouts() uint64 { return q.timeouts.Load() }
@@ -149,11 +149,11 @@ type Waiter struct {
 	told           int64   // q.mu; what q.free was then
 }
 
-// Turn blocks until it is the waiter's turn to try to take a place. If it gets
+// AwaitTurn blocks until it is the waiter's turn to try to take a place. If it gets
 // one it calls Took, if not, it calls Turn again. It ends with [ErrTimeout]
 // after the queue's Wait or at the deadline, whichever is first (a zero
 // deadline is none), with [ErrInterrupted] or with [ErrClosed]; the waiter has then left.
-func (w *Waiter) Turn(deadline time.Time) error {
+func (w *Waiter) AwaitTurn(deadline time.Time) error {
 	if deadline.IsZero() || w.until.Before(deadline) {
 		deadline = w.until
 	}
@@ -212,8 +212,8 @@ func (w *Waiter) sleep(deadline time.Time) bool {
 	}
 }
 
-// Took leaves the queue with a place.
-func (w *Waiter) Took() {
+// Acquired leaves the queue with a place.
+func (w *Waiter) Acquired() {
 	w.q.mu.Lock()
 	w.trying = false
 	w.q.free = max(0, w.q.free-1)

@@ -56,11 +56,11 @@ func (s *service) enter(deadline time.Time) error {
 
 func (s *service) wait(w *admission.Waiter, deadline time.Time) error {
 	for {
-		if err := w.Turn(deadline); err != nil {
+		if err := w.AwaitTurn(deadline); err != nil {
 			return err
 		}
 		if s.limit.enter() {
-			w.Took()
+			w.Acquired()
 			return nil
 		}
 	}
@@ -152,8 +152,8 @@ func TestFullQueueRefuses(t *testing.T) {
 				t.Fatalf("a third that waits gets %v", err)
 			}
 		}
-		if s.queue.Refused() != 3 {
-			t.Errorf("%d refused are counted", s.queue.Refused())
+		if s.queue.Rejected() != 3 {
+			t.Errorf("%d refused are counted", s.queue.Rejected())
 		}
 		began := time.Now()
 		time.Sleep(time.Second)
@@ -257,16 +257,16 @@ func TestPlaceThatComesFreeDuringATry(t *testing.T) {
 	_ = s.enter(none)
 	w, _ := s.queue.Join()
 	for range 3 {
-		if err := w.Turn(none); err != nil || s.limit.enter() {
+		if err := w.AwaitTurn(none); err != nil || s.limit.enter() {
 			t.Fatalf("got in while full, or %v", err)
 		}
 		s.queue.Freed()
 	}
 	s.limit.inFlight.Add(-1)
-	if err := w.Turn(none); err != nil || !s.limit.enter() {
+	if err := w.AwaitTurn(none); err != nil || !s.limit.enter() {
 		t.Fatal("no turn though a place came free")
 	}
-	w.Took()
+	w.Acquired()
 }
 
 func TestChangedLimitLetsAllIn(t *testing.T) {

@@ -295,7 +295,7 @@ func (g *Gateway) line(c *call, queue *admission.Queue) (next candidate, refused
 	}
 	defer func() { _ = c.x.Await(nil) }() // it fails for a non-nil argument only
 	for {
-		switch err := waiter.Turn(c.until); {
+		switch err := waiter.AwaitTurn(c.until); {
 		case errors.Is(err, admission.ErrClosed):
 			return next, nil, true
 		case errors.Is(err, admission.ErrInterrupted):
@@ -311,7 +311,7 @@ func (g *Gateway) line(c *call, queue *admission.Queue) (next candidate, refused
 		next, how := g.enter(c)
 		switch how {
 		case entered:
-			waiter.Took()
+			waiter.Acquired()
 			g.metrics.queued.WithLabelValues(service, "served").Inc()
 			return next, c.refusalOf(how), false
 		case noEndpoint:
