@@ -63,7 +63,7 @@ func startChild(t testing.TB, p *config.Process) *child {
 		p.Gossip.Bind, quoted(p.Gossip.Peers))
 	if f := p.Failover; f != nil {
 		text += fmt.Sprintf(
-			"  failover: { role: %s, weight: %d, heartbeat: %s, misses: %d, hold: %s, steps: [100], step_every: %s, addresses: [%s], port: %d },\n",
+			"  failover: { role: %s, weight: %d, check_interval: %s, consecutive_checks: %d, hold: %s, steps: [100], step_interval: %s, addresses: [%s], port: %d },\n",
 			f.Role, f.Weight, f.Heartbeat, f.Misses, f.Hold, f.StepEvery, f.Addresses[0], f.Port)
 	}
 	if p.Peer.Address != "" {

@@ -60,7 +60,7 @@ func (w *whole) dialAll(n int) []net.Conn {
 // TestBurst: many more clients than an endpoint takes send a request at the same moment.
 // All are served. The long form has 5,000 clients and nothing but defaults.
 func TestBurst(t *testing.T) {
-	policy, timeouts := "limits: { max_requests: 100, queue: { timeout: 1m } }", "request: 1m" // a busy machine takes its time
+	policy, timeouts := "limits: { max_requests_per_endpoint: 100, queue: { timeout: 1m } }", "request: 1m" // a busy machine takes its time
 	if *soak {
 		policy, timeouts = "", ""
 	}
@@ -140,7 +140,7 @@ func (w *whole) slowly(all []net.Conn, piece int) (answered *atomic.Int64) {
 // TestSlowBodiesLeaveRoom: clients that send slowly keep nobody else from the endpoint.
 func TestSlowBodiesLeaveRoom(t *testing.T) {
 	const places = 20
-	w := crowded(t, fmt.Sprintf("limits: { max_requests: %d, queue: { timeout: 1m } }", places), "request: 1m")
+	w := crowded(t, fmt.Sprintf("limits: { max_requests_per_endpoint: %d, queue: { timeout: 1m } }", places), "request: 1m")
 	w.slowly(w.dialAll(length(10, 20, 100)*places), 300)
 	eventually(t, "uploads have all places that they get", func() error {
 		list, err := w.api.Instances(t.Context(), "crowd")

@@ -10,7 +10,7 @@ import (
 func gatewayPolicy(p *config.ServicePolicy) gateway.Policy {
 	policy := gateway.Policy{
 		Hash:               hashKeys(p.Hash),
-		LoadBound:          p.LoadBound,
+		LoadBound:          float64(p.HashBalanceFactor) / 100,
 		MaxRequests:        p.MaxRequests,
 		MaxServiceRequests: p.MaxServiceRequests,
 		Queue:              admission.Options{Size: p.Queue.Size, Wait: p.Queue.Timeout},

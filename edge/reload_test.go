@@ -27,7 +27,7 @@ func changingDocuments(random *rand.Rand, n int) string {
 apiVersion: grayfed/v1
 kind: Service
 metadata: { name: chat }
-spec: { baseline: { version: v1 }, balance: %s, breaker: %s, limits: { max_requests: %d, queue: { size: 1000 } } }
+spec: { baseline: { version: v1 }, balance: %s, breaker: %s, limits: { max_requests_per_endpoint: %d, queue: { size: 1000 } } }
 ---
 apiVersion: grayfed/v1
 kind: Route

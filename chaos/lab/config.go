@@ -81,7 +81,7 @@ consul:
 failover:
   role: {{.Role}}
   hold: {{.Hold}}
-  step_every: {{.StepEvery}}
+  step_interval: {{.StepEvery}}
 dns:
   address: {{.Address}}
   domain: {{.Domain}}

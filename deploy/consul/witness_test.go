@@ -28,7 +28,7 @@ func TestOneWitnessFails(t *testing.T) {
 	t.Parallel()
 	timing := ""
 	if *faults == 0 {
-		timing = ", misses: 10, hold: 1s, steps: [100]"
+		timing = ", consecutive_checks: 10, hold: 1s, steps: [100]"
 	}
 	s := startSite(t, sitetest.Build(t), 3, consultest.Start(t, 5, consultest.Options{}), func(e *edge) string {
 		if e.Zone == "az3" {

@@ -264,11 +264,11 @@ func TestValidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for field, spoil := range map[string]func(*breaker.Options){
-		"failure_ratio": func(o *breaker.Options) { o.FailureRatio = 0 },
-		"min_requests":  func(o *breaker.Options) { o.MinRequests = 0 },
-		"open_for":      func(o *breaker.Options) { o.OpenFor = 0 },
-		"window":        func(o *breaker.Options) { o.Window = breaker.MaxDuration + 1 },
-		"trials":        func(o *breaker.Options) { o.Trials = breaker.MaxTrials + 1 },
+		"failure_ratio":      func(o *breaker.Options) { o.FailureRatio = 0 },
+		"min_requests":       func(o *breaker.Options) { o.MinRequests = 0 },
+		"open_for":           func(o *breaker.Options) { o.OpenFor = 0 },
+		"window":             func(o *breaker.Options) { o.Window = breaker.MaxDuration + 1 },
+		"half_open_requests": func(o *breaker.Options) { o.Trials = breaker.MaxTrials + 1 },
 	} {
 		o := valid
 		spoil(&o)

@@ -78,7 +78,7 @@ func (o Options) Validate() error {
 		refuse("window", o.Window.String(), duration)
 	}
 	if o.Trials < 0 || o.Trials > MaxTrials {
-		refuse("trials", strconv.Itoa(o.Trials), fmt.Sprintf("1 to %d requests", MaxTrials))
+		refuse("half_open_requests", strconv.Itoa(o.Trials), fmt.Sprintf("1 to %d requests", MaxTrials))
 	}
 	if len(wrong) > 0 {
 		return wrong

@@ -29,6 +29,8 @@ type decoder struct {
 	// describing has it see each key of the schema once, whatever is there: one
 	// item of each list, and what is below absent mappings.
 	describing bool
+	// acceptOldNames accepts the keys of earlier versions, see oldNames.
+	acceptOldNames bool
 }
 
 func newDecoder(file string, problems *Problems) *decoder {
@@ -130,6 +132,8 @@ type object struct {
 	values map[string]*yaml.Node
 	order  []string
 	known  []string
+	// userKeys is set if the user chooses the keys, such as header names.
+	userKeys bool
 	// required and instead are what require and absent said of keys.
 	required []string
 	instead  map[string]string
@@ -178,6 +182,7 @@ func (o *object) path(name string) string {
 func (o *object) get(name string) *yaml.Node {
 	if !slices.Contains(o.known, name) {
 		o.known = append(o.known, name)
+		o.checkOldName(name)
 	}
 	n := o.values[name]
 	if n == nil {
@@ -230,9 +235,6 @@ func (o *object) end(notYet ...string) {
 		o.d.problem(key, o.path(name), "an unknown field", suggest(name, o.known))
 	}
 }
-
-// renamed reports a key that has another name by now.
-func (o *object) renamed(old, name string) { o.removed(old, old+", the old name of "+name, name) }
 
 // removed reports a key that does not exist any more.
 func (o *object) removed(name, found, allowed string) {

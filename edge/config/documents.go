@@ -105,9 +105,9 @@ type ServicePolicy struct {
 	// Hash is what BalanceHash goes by: the first key that a request has. Requests
 	// without any go round in proportion to the weights.
 	Hash []HashKey
-	// LoadBound is how many times its share of the requests in flight an endpoint may
+	// HashBalanceFactor is the percentage of its share of the requests in flight an endpoint may
 	// have, plus 16, before its keys go to others; 0: no bound.
-	LoadBound float64
+	HashBalanceFactor int
 	// MaxRequests bounds what this edge has in flight to one endpoint; 0: only
 	// [Upstream.MaxConnections] does. Requests whose bodies are still on their way get
 	// half of it at most, except for gRPC.

@@ -112,7 +112,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 	steady, _ := breaker.Profile("steady")
 	for name, want := range map[string]config.ServicePolicy{
 		"users": {
-			Balance: config.BalanceHash, Hash: []config.HashKey{{Header: "x-user"}, {Query: "user"}}, LoadBound: 1.5,
+			Balance: config.BalanceHash, Hash: []config.HashKey{{Header: "x-user"}, {Query: "user"}}, HashBalanceFactor: 150,
 			MaxRequests: 500, MaxServiceRequests: 2000, Queue: config.Queue{Size: 100, Timeout: 250 * time.Millisecond},
 			Breaker:  &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, Trials: 2},
 			Timeouts: config.Timeouts{Connect: 50 * time.Millisecond, TLS: 300 * time.Millisecond, Idle: time.Minute, Request: 5 * time.Second},
@@ -230,12 +230,12 @@ func TestHashDependsOnContentAlone(t *testing.T) {
 		{hashService, "spec: {", "spec: { balance: weighted-round-robin,"},
 		{hashService, "spec: {", "spec: { balance: consistent-hash, hash: [{ header: h }],"},
 		{hashService, "spec: {", "spec: { balance: consistent-hash, hash: [{ cookie: h }],"},
-		{hashService, "spec: {", "spec: { balance: consistent-hash, hash: [{ cookie: h }], load_bound: 2,"},
+		{hashService, "spec: {", "spec: { balance: consistent-hash, hash: [{ cookie: h }], hash_balance_factor: 200,"},
 		{hashService, "spec: {", "spec: { breaker: steady,"},
 		{hashService, "spec: {", "spec: { timeouts: { request: 1s },"},
-		{hashService, "spec: {", "spec: { limits: { max_requests: 1 },"},
-		{hashService, "spec: {", "spec: { limits: { max_service_requests: 1 },"},
-		{hashService, "spec: {", "spec: { limits: { max_requests: 1, queue: { size: 1 } },"},
+		{hashService, "spec: {", "spec: { limits: { max_requests_per_endpoint: 1 },"},
+		{hashService, "spec: {", "spec: { limits: { max_requests_per_service: 1 },"},
+		{hashService, "spec: {", "spec: { limits: { max_requests_per_endpoint: 1, queue: { size: 1 } },"},
 		{hashService, "spec: {", "spec: { health_path: /h,"},
 		{hashService, "spec: {", "spec: { probe: grpc,"},
 		{hashService, "spec: {", "spec: { zone_capacity: { z: 1 },"},

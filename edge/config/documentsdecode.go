@@ -31,8 +31,12 @@ func ParseDocuments(files []File) (*Documents, error) { return parseDocuments(fi
 
 // parseDocuments puts the warnings about the files' folder before those of the documents.
 func parseDocuments(files []File, warnings []Problem) (*Documents, error) {
+	return parseWith(newDecoder, files, warnings)
+}
+
+func parseWith(decoder func(string, *Problems) *decoder, files []File, warnings []Problem) (*Documents, error) {
 	var problems Problems
-	documents := readDraft(files, &problems, newDecoder).assemble()
+	documents := readDraft(files, &problems, decoder).assemble()
 	if err := problems.sorted(); err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ documents: ${file:`+filepath.Join(dir, "id")+`}
 listen:
   max_connections: ${MOST}
   timeouts: { idle: "${IDLE}" }
-  limits: { fields: "${MOST}" }
+  limits: { max_headers: "${MOST}" }
   address: ${EMPTY}
 zone_order: [az1, "${ZONE}"]
 log:

@@ -84,12 +84,12 @@ func (f *Failover) decode(o *object) {
 	o.integer("weight", &f.Weight, minWeight, maxWeight, "The edge's share of the clients, relative to the weights of the other edges.")
 	o.removed("primaries", "a list of zones, which is no longer needed",
 		"no primaries: delete them, a standby now stands in for all primaries of the federation")
-	o.duration("heartbeat", &f.Heartbeat, 100*millisecond, 10*time.Second, "Time between two checks of the other edges.")
-	o.integer("misses", &f.Misses, 1, 20, "Consecutive checks that must agree before anything changes.")
+	o.duration("check_interval", &f.Heartbeat, 100*millisecond, 10*time.Second, "Time between two checks of the other edges.")
+	o.integer("consecutive_checks", &f.Misses, 1, 20, "Consecutive checks that must agree before anything changes.")
 	o.duration("hold", &f.Hold, 100*millisecond, time.Hour,
 		"Shortest time that an edge stays out of service after a failure, that a standby stays in service, and that a zone has no usable instance before its edge goes out of service.")
 	o.integers("steps", &f.Steps, 1, 100, "Percentages of its weight that a returning edge gets one after the other.")
-	o.duration("step_every", &f.StepEvery, 100*millisecond, time.Hour, "How long each of the steps lasts.")
+	o.duration("step_interval", &f.StepEvery, 100*millisecond, time.Hour, "How long each of the steps lasts.")
 	o.absent("addresses", "the address of listen")
 	o.addresses("addresses", &f.Addresses, maxTargets, "IP addresses at which clients reach this edge; required when clients cannot reach the address of listen.")
 	o.absent("port", "the port of listen")
@@ -145,10 +145,10 @@ func (f *Failover) validate(e *fieldErrors, p *Process) {
 		e.add("failover.role", "standby without a consul section", "standby only with consul, since a standby goes into service when Consul agrees that all primaries are dead")
 	}
 	if f.Hold < f.Heartbeat {
-		e.add("failover.hold", spell(f.Hold), "at least failover.heartbeat, "+spell(f.Heartbeat))
+		e.add("failover.hold", spell(f.Hold), "at least failover.check_interval, "+spell(f.Heartbeat))
 	}
 	if f.StepEvery < f.Heartbeat {
-		e.add("failover.step_every", spell(f.StepEvery), "at least failover.heartbeat, "+spell(f.Heartbeat))
+		e.add("failover.step_interval", spell(f.StepEvery), "at least failover.check_interval, "+spell(f.Heartbeat))
 	}
 	if len(f.Steps) == 0 {
 		e.add("failover.steps", "no step", "at least one")

@@ -122,8 +122,8 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 		if policy.Hash != nil {
 			spec["hash"] = policy.Hash
 		}
-		if policy.LoadBound > 0 {
-			spec["load_bound"] = policy.LoadBound
+		if policy.HashBalanceFactor > 0 {
+			spec["hash_balance_factor"] = policy.HashBalanceFactor
 		}
 		if b := policy.Breaker; b != nil {
 			custom := m{"failure_ratio": b.FailureRatio, "min_requests": b.MinRequests, "open_for": b.OpenFor.String()}
@@ -131,7 +131,7 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 				custom["window"] = b.Window.String()
 			}
 			if b.Trials > 0 {
-				custom["trials"] = b.Trials
+				custom["half_open_requests"] = b.Trials
 			}
 			spec["breaker"] = custom
 		}
@@ -140,10 +140,10 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 		}
 		limits := m{"queue": m{"size": policy.Queue.Size, "timeout": policy.Queue.Timeout.String()}}
 		if policy.MaxRequests > 0 {
-			limits["max_requests"] = policy.MaxRequests
+			limits["max_requests_per_endpoint"] = policy.MaxRequests
 		}
 		if policy.MaxServiceRequests > 0 {
-			limits["max_service_requests"] = policy.MaxServiceRequests
+			limits["max_requests_per_service"] = policy.MaxServiceRequests
 		}
 		spec["limits"] = limits
 		add(config.KindService, s.Name, spec)

@@ -326,6 +326,7 @@ func (o *object) nested(name string, absent bool, read func(*object)) {
 // names returns the keys of a mapping that are names of the operator's own. In
 // descriptions the placeholder, in capitals, stands for them.
 func (o *object) names(placeholder string) []string {
+	o.userKeys = true
 	if o.d.describing {
 		return []string{placeholder}
 	}

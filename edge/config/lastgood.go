@@ -58,7 +58,11 @@ func ReadLastGood(path string) (*LastGood, error) {
 	if saved.Schema != lastGoodSchema {
 		return nil, fmt.Errorf("written by another version of grayfed: schema %d, this version reads %d", saved.Schema, lastGoodSchema)
 	}
-	documents, err := ParseDocuments(saved.Files)
+	documents, err := parseWith(func(file string, problems *Problems) *decoder {
+		d := newDecoder(file, problems)
+		d.acceptOldNames = true
+		return d
+	}, saved.Files, nil)
 	if err != nil {
 		return nil, err
 	}

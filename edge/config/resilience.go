@@ -78,8 +78,6 @@ func decodeTimeouts(o *object, t *Timeouts, base Timeouts) {
 		duration("per_try", &t.PerTry, day, "For one attempt, up to the head of the response.")
 		duration("request", &t.Request, day,
 			"From the received request to the head of the response, retries included; after that, idle counts.")
-		o.renamed("head", "response_header")
-		o.renamed("total", "request")
 		o.end()
 	})
 }
@@ -128,7 +126,6 @@ func decodeRetries(o *object, r *Retries) {
 		}
 		slices.Sort(r.RetryOn)
 		r.RetryOn = slices.Compact(r.RetryOn)
-		o.renamed("on", "retry_on")
 		o.end("budget", "backoff")
 	})
 }
@@ -195,9 +192,9 @@ func defaultQueue() Queue { return Queue{Size: 10_000, Timeout: 3 * time.Second}
 
 func decodeLimits(o *object, p *ServicePolicy) {
 	o.below("limits", "How many requests this edge sends to the service at a time.", func(o *object) {
-		o.absent("max_requests", "what upstream.max_connections can carry")
-		o.integer("max_requests", &p.MaxRequests, 1, federation.MaxCapacity, "Most requests in progress at one endpoint.")
-		o.integer("max_service_requests", &p.MaxServiceRequests, 1, math.MaxInt32, "Most requests in progress at all endpoints together.")
+		o.absent("max_requests_per_endpoint", "what upstream.max_connections can carry")
+		o.integer("max_requests_per_endpoint", &p.MaxRequests, 1, federation.MaxCapacity, "Most requests in progress at one endpoint.")
+		o.integer("max_requests_per_service", &p.MaxServiceRequests, 1, math.MaxInt32, "Most requests in progress at all endpoints together.")
 		o.below("queue", "Where requests wait while every endpoint that could take them is at a limit.", func(o *object) {
 			o.integer("size", &p.Queue.Size, 0, admission.MaxSize, "Most requests that wait; with 0, further requests get 503 at once.")
 			o.duration("timeout", &p.Queue.Timeout, admission.MinWait, admission.MaxWait, "How long a request waits before it gets 503.")
@@ -230,8 +227,8 @@ func decodeBreaker(o *object, p *ServicePolicy) {
 		o.duration("open_for", &options.OpenFor, breaker.MinDuration, breaker.MaxDuration, "How long the endpoint gets no requests.")
 		o.absent("window", "open_for")
 		o.duration("window", &options.Window, breaker.MinDuration, breaker.MaxDuration, "How long requests are counted before counting starts again.")
-		o.absent("trials", strconv.Itoa(breaker.DefaultTrials))
-		o.integer("trials", &options.Trials, 1, breaker.MaxTrials, "Requests that must succeed after open_for to close the breaker.")
+		o.absent("half_open_requests", strconv.Itoa(breaker.DefaultTrials))
+		o.integer("half_open_requests", &options.Trials, 1, breaker.MaxTrials, "Requests that must succeed after open_for to close the breaker.")
 		o.end()
 		p.Breaker = options
 	})
@@ -244,15 +241,15 @@ func decodeBalance(o *object, p *ServicePolicy) {
 		"How an endpoint is chosen: the less loaded of two (p2c), in turn by weight, or always the same one for the same key.")
 	p.Balance = Balance(text)
 	decodeHash(o, &p.Hash, "What requests with the same endpoint have in common, with balance: consistent-hash; the first key that a request has counts.")
-	o.number("load_bound", &p.LoadBound, balance.MinBound, balance.MaxBound,
-		"How many times its share of the load an endpoint takes before its keys go to others, with balance: consistent-hash.")
+	o.integer("hash_balance_factor", &p.HashBalanceFactor, 100*balance.MinBound, 100*balance.MaxBound,
+		"Percentage of its fair share of the load that an endpoint takes before its keys go to others, with balance: consistent-hash.")
 	if p.Balance == BalanceHash {
 		if o.get("hash") == nil && !o.d.refused[o.path("balance")] {
 			o.d.problem(o.get("balance"), o.path("balance"), "consistent-hash without hash", "a list of keys in hash")
 		}
 		return
 	}
-	for _, name := range []string{"hash", "load_bound"} {
+	for _, name := range []string{"hash", "hash_balance_factor"} {
 		if n := o.get(name); n != nil {
 			o.d.problem(n, o.path(name), name+" with balance "+text, "balance consistent-hash")
 		}

@@ -223,7 +223,7 @@ func decodeService(o *object, s *federation.Service, policy *ServicePolicy) {
 	decodeLimits(o, policy)
 	decodeBreaker(o, policy)
 	decodeTimeouts(o, &policy.Timeouts, defaultTimeouts())
-	o.end("health", "tls", "ejection", "auth", "slow_start")
+	o.end("health", "tls", "outlier_detection", "auth", "slow_start")
 }
 
 // decodeRelease reads the spec of a Release document.

@@ -141,7 +141,7 @@ func (d *Documents) Settings() []DocumentSettings {
 	var problems Problems // the files have been valid before
 	set := readDraft(d.Files, &problems, func(file string, problems *Problems) *decoder {
 		d := newDecoder(file, problems)
-		d.visitor = d.record
+		d.visitor, d.acceptOldNames = d.record, true
 		return d
 	})
 	set.assemble()

@@ -10,8 +10,8 @@ import (
 
 // The edge's answers to requests that get no place.
 var (
-	refuseServiceFull  = refusal{503, "service-limit", "the service has as many requests in flight as it may (limits.max_service_requests)"}
-	refuseEndpointFull = refusal{503, "endpoint-limit", "each healthy endpoint has as many requests in flight as it may (limits.max_requests, upstream.max_connections)"}
+	refuseServiceFull  = refusal{503, "service-limit", "the service has as many requests in flight as it may (limits.max_requests_per_service)"}
+	refuseEndpointFull = refusal{503, "endpoint-limit", "each healthy endpoint has as many requests in flight as it may (limits.max_requests_per_endpoint, upstream.max_connections)"}
 	refuseQueueFull    = refusal{503, "queue-full", "the request queue of the service is full (limits.queue.size)"}
 	refuseQueueTimeout = refusal{503, "queue-timeout", "no endpoint had room in time"}
 )

@@ -62,7 +62,7 @@ var reasons = [reasonCount]struct {
 	ReasonExpect:            {"expect", 417, "the only expectation met here is 100-continue"},
 	ReasonChunk:             {"chunk", 400, "the chunked body is malformed"},
 	ReasonTrailer:           {"trailer", 400, "the trailer section is malformed or too large"},
-	ReasonHeadTimeout:       {"head-timeout", 408, "the request head did not arrive in time (listen.timeouts.head)"},
+	ReasonHeadTimeout:       {"head-timeout", 408, "the request head did not arrive in time (listen.timeouts.read_header)"},
 	ReasonBodyTimeout:       {"body-timeout", 408, "the request body did not arrive in time"},
 	ReasonBodyShort:         {"body-short", 400, "the connection ended within the request body"},
 }

@@ -6,8 +6,8 @@ data_dir: data
 listen:
   address: 0.0.0.0:8081
   max_connections: 20000
-  timeouts: { head: 5s, body: 15s, idle: 1m, write: 20s }
-  limits: { head_bytes: 32768, fields: 64, min_body_rate: 0 }
+  timeouts: { read_header: 5s, body: 15s, idle: 1m, write: 20s }
+  limits: { max_header_bytes: 32768, max_headers: 64, min_body_rate: 0 }
   redirect_https: 8443
 listeners:
   - name: public
@@ -57,19 +57,19 @@ peer:
   tls: { ca_file: peers.pem, cert_file: peer.crt, key_file: peer.key }
 log: { level: warn, format: text, access: off, access_queue: 1024 }
 health:
-  probe: { interval: 2s, timeout: 1s, failures: 2 }
-  ejection: { connect_failures: 2, gateway_failures: 4, window_percent: 20, window_minimum: 10 }
+  probe: { interval: 2s, timeout: 1s, unhealthy_threshold: 2 }
+  outlier_detection: { consecutive_connect_failures: 2, consecutive_gateway_failures: 4, failure_percentage_threshold: 20, failure_percentage_request_volume: 10 }
   panic_threshold: 30
 upstream: { connect_timeout: 100ms, max_connections: 64, idle_timeout: 10s, tls: { ca_file: up.pem, cert_file: edge.crt, key_file: edge.key, server_name: users.internal } }
 shutdown: { delay: 20s, drain_timeout: 10s }
 failover:
   role: standby
   weight: 100
-  heartbeat: 250ms
-  misses: 4
+  check_interval: 250ms
+  consecutive_checks: 4
   hold: 20s
   steps: [20, 100]
-  step_every: 2s
+  step_interval: 2s
   addresses: [203.0.113.5, "2001:db8::5"]
   port: 443
 consul:

@@ -37,9 +37,9 @@ spec:
   health_path: /ready
   balance: consistent-hash
   hash: [{ header: x-user }, { query: user }]
-  load_bound: 1.5
-  limits: { max_requests: 500, max_service_requests: 2000, queue: { size: 100, timeout: 250ms } }
-  breaker: { failure_ratio: 0.5, min_requests: 8, open_for: 5s, window: 20s, trials: 2 }
+  hash_balance_factor: 150
+  limits: { max_requests_per_endpoint: 500, max_requests_per_service: 2000, queue: { size: 100, timeout: 250ms } }
+  breaker: { failure_ratio: 0.5, min_requests: 8, open_for: 5s, window: 20s, half_open_requests: 2 }
   timeouts: { connect: 50ms, tls: 300ms, request: 5s }
 ---
 # A list may mix documents and bare routes; anchors are fine.
@@ -59,7 +59,7 @@ spec:
     baseline: { version: v1 }
     probe: grpc
     balance: weighted-round-robin
-    limits: { max_requests: 10, queue: { size: 1 } }
+    limits: { max_requests_per_endpoint: 10, queue: { size: 1 } }
     breaker: steady
 - id: orders-by-url
   path: /orders/{id}

@@ -5,10 +5,10 @@ failover:
   role: standby
   weight: 9
   primaries: [az1, az2]
-  heartbeat: 1s
+  check_interval: 1s
   hold: 500ms
   steps: [10, 10, five]
-  step_every: 1ms
+  step_interval: 1ms
   addresses: [0.0.0.0, ten, 203.0.113.5, 203.0.113.5, "fe80::1%eth0"]
   port: 70000
   wieght: 5

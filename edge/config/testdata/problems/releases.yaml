@@ -23,7 +23,7 @@ spec: { fallback: strict }
 apiVersion: grayfed/v1
 kind: Service
 metadata: { name: declared-without-baseline }
-spec: { balance: random, limits: { max_requests: 0 }, zone_capacity: { az1: none, "az 2": 1 } }
+spec: { balance: random, limits: { max_requests_per_endpoint: 0 }, zone_capacity: { az1: none, "az 2": 1 } }
 ---
 apiVersion: grayfed/v1
 kind: Release

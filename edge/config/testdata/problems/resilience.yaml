@@ -14,7 +14,7 @@
   metadata: { name: plain }
   spec:
     hash: [{ cookie: session }]
-    load_bound: 2
+    hash_balance_factor: 200
     limits: { queue: { timeout: 2m } }
     breaker: sometimes
 - apiVersion: grayfed/v1
@@ -22,11 +22,11 @@
   metadata: { name: hashed }
   spec:
     balance: consistent-hash
-    load_bound: 1
-    limits: { max_requests: 0, max_service_requests: many, queue: { size: -1 } }
+    hash_balance_factor: 100
+    limits: { max_requests_per_endpoint: 0, max_requests_per_service: many, queue: { size: -1 } }
     breaker: { failure_ratio: 1.5, min_requests: 5, open_for: 10ms, halfopen: 3 }
     timeouts: { request: 25h }
 - apiVersion: grayfed/v1
   kind: Service
   metadata: { name: more }
-  spec: { balance: consistent-hash, hash: [], breaker: { failure_ratio: .nan, trials: 0, window: 2h }, probe: connect }
+  spec: { balance: consistent-hash, hash: [], breaker: { failure_ratio: .nan, half_open_requests: 0, window: 2h }, probe: connect }
