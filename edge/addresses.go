@@ -171,7 +171,7 @@ func machineAddresses() ([]netip.Addr, error) {
 // storeListeners returns the ports of etcd and Consul, on every address: other machines run them
 // as well, and listen on addresses that nobody here knows. Ports that are usually shared are
 // denied only where they are configured by IP address.
-func storeListeners(p *config.Process, members []string) map[netip.AddrPort]string {
+func storeListeners(p *config.Bootstrap, members []string) map[netip.AddrPort]string {
 	listeners := make(map[netip.AddrPort]string)
 	add := func(owner, address string) {
 		u, err := url.Parse(address)

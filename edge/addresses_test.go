@@ -177,7 +177,7 @@ func TestNothingReachesTheFederationItself(t *testing.T) {
 // 127.0.0.1. It returns the record's key.
 func registerEdge(t *testing.T, etcd *clientv3.Client, listener, entryPort string) (key string) {
 	t.Helper()
-	key = config.DefaultProcess().Etcd.Prefix + "v1/edges/az9-edge"
+	key = config.DefaultBootstrap().Etcd.Prefix + "v1/edges/az9-edge"
 	record := fmt.Sprintf(`{"schema":1,"id":"az9-edge","zone":"az9","incarnation":1,"listeners":"10.9.9.9:80 %s",
 		"entry":{"role":"primary","addresses":["127.0.0.1"],"port":%s,"weight":1}}`, listener, entryPort)
 	if _, err := etcd.Put(t.Context(), key, record); err != nil {

@@ -25,7 +25,7 @@ func runChild(file string) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	err := func() error {
-		p, err := config.LoadProcess(file)
+		p, err := config.LoadBootstrap(file)
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,7 @@ type child struct {
 
 // startChild runs an edge with settings of this package's rig. Its ports are
 // fixed, since nobody is told those of a child.
-func startChild(t testing.TB, p *config.Process) *child {
+func startChild(t testing.TB, p *config.Bootstrap) *child {
 	t.Helper()
 	p.Listen.Address, p.Admin.Address = "127.0.0.1:"+freePort(t), "127.0.0.1:"+freePort(t)
 	text := fmt.Sprintf(`{
@@ -64,7 +64,7 @@ func startChild(t testing.TB, p *config.Process) *child {
 	if f := p.Failover; f != nil {
 		text += fmt.Sprintf(
 			"  failover: { role: %s, weight: %d, check_interval: %s, consecutive_checks: %d, hold: %s, steps: [100], step_interval: %s, addresses: [%s], port: %d },\n",
-			f.Role, f.Weight, f.Heartbeat, f.Misses, f.Hold, f.StepEvery, f.Addresses[0], f.Port)
+			f.Role, f.Weight, f.CheckInterval, f.ConsecutiveChecks, f.Hold, f.StepInterval, f.Addresses[0], f.Port)
 	}
 	if p.Peer.Address != "" {
 		text += fmt.Sprintf("  reach: %s, peer: { address: %q, tls: { ca_file: %q, cert_file: %q, key_file: %q } },\n",

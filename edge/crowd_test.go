@@ -219,7 +219,7 @@ func TestBurstAtFewStreams(t *testing.T) {
 	w := startWhole(t, `
 - { id: few, path: "/few/**", upstream: few, timeouts: { request: 1m } }
 - { apiVersion: grayfed/v1, kind: Service, metadata: { name: few }, spec: { limits: { queue: { timeout: 1m } } } }
-`, func(p *config.Process) { p.Upstream.MaxConnections = 4 })
+`, func(p *config.Bootstrap) { p.Upstream.MaxConnections = 4 })
 	endpoint := httptest.NewUnstartedServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
 		time.Sleep(20 * time.Millisecond)
 		_, _ = io.WriteString(rw, "served")

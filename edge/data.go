@@ -52,7 +52,7 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener, reg promethe
 	d := &e.data
 	opts := listen.Options{
 		Name: l.Name, Address: l.Address, MaxConnections: l.MaxConnections,
-		HTTP1: d.codec1, ProxyFrom: l.ProxyFrom, HeadTimeout: e.process.Listen.Timeouts.Head,
+		HTTP1: d.codec1, ProxyFrom: l.ProxyFrom, HeadTimeout: e.process.Listen.Timeouts.ReadHeader,
 		Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
 	}
 	protocols := []string{"http/1.1"}
@@ -105,12 +105,12 @@ func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
 	server, err := http1.NewServer(http1.Options{
 		Handler:      handler,
 		Engine:       e.data.engine1,
-		HeadTimeout:  l.Timeouts.Head,
+		HeadTimeout:  l.Timeouts.ReadHeader,
 		BodyTimeout:  l.Timeouts.Body,
 		IdleTimeout:  l.Timeouts.Idle,
 		WriteTimeout: l.Timeouts.Write,
-		MaxHeadBytes: l.Limits.HeadBytes,
-		MaxFields:    l.Limits.Fields,
+		MaxHeadBytes: l.Limits.MaxHeaderBytes,
+		MaxFields:    l.Limits.MaxHeaders,
 		MinBodyRate:  cmp.Or(l.Limits.MinBodyRate, -1),
 	})
 	if err != nil {
@@ -124,12 +124,12 @@ func (e *Edge) newHTTP2(handler exchange.Handler) (*http2.Server, error) {
 	server, err := http2.NewServer(http2.Options{
 		Handler:      handler,
 		Engine:       e.data.engine2,
-		HeadTimeout:  l.Timeouts.Head,
+		HeadTimeout:  l.Timeouts.ReadHeader,
 		BodyTimeout:  l.Timeouts.Body,
 		IdleTimeout:  l.Timeouts.Idle,
 		WriteTimeout: l.Timeouts.Write,
-		MaxHeadBytes: l.Limits.HeadBytes,
-		MaxFields:    l.Limits.Fields,
+		MaxHeadBytes: l.Limits.MaxHeaderBytes,
+		MaxFields:    l.Limits.MaxHeaders,
 		MinBodyRate:  cmp.Or(l.Limits.MinBodyRate, -1),
 	})
 	if err != nil {

@@ -29,7 +29,7 @@ func pingOnce(t *testing.T, target failover.Target) error {
 // TestPingOfAnEdge: every kind of data listener gives a sign of life, and what
 // asks for it is in no account of requests.
 func TestPingOfAnEdge(t *testing.T) {
-	w := startWhole(t, testDocuments, func(p *config.Process) {
+	w := startWhole(t, testDocuments, func(p *config.Bootstrap) {
 		p.Log.Access = true
 		add := func(name string, change func(*config.Listener)) {
 			l := p.Listeners[0]
@@ -75,7 +75,7 @@ func TestPingOfAnEdge(t *testing.T) {
 
 // TestPingAfterARequest: on one connection, neither is taken for the other.
 func TestPingAfterARequest(t *testing.T) {
-	w := startWhole(t, testDocuments, func(p *config.Process) { p.Log.Access = true })
+	w := startWhole(t, testDocuments, func(p *config.Bootstrap) { p.Log.Access = true })
 	conn, err := net.Dial("tcp", w.plain)
 	if err != nil {
 		t.Fatal(err)
@@ -175,7 +175,7 @@ func TestPingOfOthers(t *testing.T) {
 
 // TestProbeOfStoppingEdge: an edge tells its probers that it stops, whatever becomes of gossip.
 func TestProbeOfStoppingEdge(t *testing.T) {
-	w := startWhole(t, testDocuments, func(*config.Process) {})
+	w := startWhole(t, testDocuments, func(*config.Bootstrap) {})
 	target := failover.Target{Edge: "e", Address: w.plain}
 	for stopping, want := range map[bool]failover.ProbeResult{false: failover.ProbeReady, true: failover.ProbeNotReady} {
 		w.edge.draining.Store(stopping)

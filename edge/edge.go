@@ -32,7 +32,7 @@ import (
 
 // Edge is one gateway of the federation.
 type Edge struct {
-	process  *config.Process // only Shutdown changes, in Run
+	process  *config.Bootstrap // only Shutdown changes, in Run
 	settings atomic.Pointer[settingsState]
 	version  string
 	log      *slog.Logger
@@ -379,13 +379,13 @@ func (e *Edge) healthOptions(reg prometheus.Registerer) health.Options {
 	return health.Options{
 		Self: e.self.ID, Zone: e.self.Zone, Incarnation: e.self.Incarnation,
 		Probing: health.Probing{
-			Interval: h.Probe.Interval, Timeout: h.Probe.Timeout, UnhealthyThreshold: h.Probe.Failures,
+			Interval: h.Probe.Interval, Timeout: h.Probe.Timeout, UnhealthyThreshold: h.Probe.UnhealthyThreshold,
 			// By the chain alone where no name is set: addresses are no names.
 			TLS: e.upstreamTLS.Config(""),
 		},
 		OutlierDetection: health.OutlierDetection{
-			ConsecutiveConnectFailures: h.Ejection.ConnectFailures, ConsecutiveGatewayFailures: h.Ejection.GatewayFailures,
-			FailurePercentageThreshold: h.Ejection.WindowPercent, FailurePercentageRequestVolume: h.Ejection.WindowMinimum,
+			ConsecutiveConnectFailures: h.OutlierDetection.ConnectFailures, ConsecutiveGatewayFailures: h.OutlierDetection.GatewayFailures,
+			FailurePercentageThreshold: h.OutlierDetection.FailurePercentage, FailurePercentageRequestVolume: h.OutlierDetection.RequestVolume,
 		},
 		RefreshInterval: gossipTiming(e.process.Gossip).RefreshInterval,
 		Sink:            e.ownEvidence,

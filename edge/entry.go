@@ -11,7 +11,7 @@ import (
 
 // ownEntry is what an edge with this data listener says of its entry in DNS;
 // the zero one without a failover section.
-func ownEntry(p *config.Process, data net.Addr) federation.DNSEntry {
+func ownEntry(p *config.Bootstrap, data net.Addr) federation.DNSEntry {
 	f := p.Failover
 	if f == nil {
 		return federation.DNSEntry{}

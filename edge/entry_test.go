@@ -30,7 +30,7 @@ func TestOlderViewProvesNothing(t *testing.T) {
 // answers, however short requests are to take.
 func TestServesUntilAnswersHaveRunOut(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{0: time.Second, time.Minute: time.Minute} {
-		p := &config.Process{DNS: &config.DNS{TTL: ttl}, Shutdown: config.Shutdown{DrainTimeout: time.Millisecond}}
+		p := &config.Bootstrap{DNS: &config.DNS{TTL: ttl}, Shutdown: config.Shutdown{DrainTimeout: time.Millisecond}}
 		f := &dnsFailover{edge: &Edge{process: p}}
 		if got := f.kept(); got < want {
 			t.Errorf("with a ttl of %s it serves for %s", ttl, got)

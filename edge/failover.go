@@ -74,8 +74,8 @@ func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error
 	f := &dnsFailover{
 		edge: e,
 		options: failover.Options{
-			Zone: e.self.Zone, Role: role, Weight: c.Weight, Heartbeat: c.Heartbeat,
-			Misses: c.Misses, Hold: c.Hold, Steps: c.Steps, StepEvery: c.StepEvery,
+			Zone: e.self.Zone, Role: role, Weight: c.Weight, Heartbeat: c.CheckInterval,
+			Misses: c.ConsecutiveChecks, Hold: c.Hold, Steps: c.Steps, StepEvery: c.StepInterval,
 		}.WithDefaults(),
 		news:     make(chan struct{}, 1),
 		leaving:  make(chan struct{}),

@@ -22,7 +22,7 @@ import (
 )
 
 // withConsul has edges publish their entries there.
-func withConsul(c *consultest.Cluster, all ...*config.Process) {
+func withConsul(c *consultest.Cluster, all ...*config.Bootstrap) {
 	for _, p := range all {
 		p.Consul = &config.Consul{Address: c.Address(0), Service: "grayfed-gateway"}
 	}
@@ -131,8 +131,8 @@ func TestDrainGoesOutFirst(t *testing.T) {
 	meet(p1, p2)
 	withConsul(cluster, p1, p2)
 	p1.Shutdown.DrainTimeout = patience
-	p1.DNS.TTL = 5 * time.Second // for so long clients come yet
-	p1.Failover.Misses = 100     // an edge that stands still for twice as long goes out, and then has nothing to leave
+	p1.DNS.TTL = 5 * time.Second        // for so long clients come yet
+	p1.Failover.ConsecutiveChecks = 100 // an edge that stands still for twice as long goes out, and then has nothing to leave
 	one, two := start(t, p1), start(t, p2)
 	one.ready()
 	two.ready()

@@ -25,12 +25,12 @@ const testDomain = "example.test"
 
 // failoverSettings are those of an edge with an entry, which answers DNS. Its
 // clients reach it at an address of its own.
-func failoverSettings(t testing.TB, zone, etcd string) *config.Process {
+func failoverSettings(t testing.TB, zone, etcd string) *config.Bootstrap {
 	t.Helper()
 	p := settings(t, zone, etcd)
 	p.Failover = config.DefaultFailover()
 	f := p.Failover
-	f.Heartbeat, f.Misses, f.Hold, f.Steps, f.StepEvery = 100*time.Millisecond, 3, 100*time.Millisecond, []int{100}, 100*time.Millisecond
+	f.CheckInterval, f.ConsecutiveChecks, f.Hold, f.Steps, f.StepInterval = 100*time.Millisecond, 3, 100*time.Millisecond, []int{100}, 100*time.Millisecond
 	f.Addresses, f.Port = []netip.Addr{netip.MustParseAddr("203.0.113." + strings.TrimPrefix(zone, "az"))}, 443
 	p.DNS = &config.DNS{Address: "127.0.0.1:0", Domain: testDomain}
 	p.Shutdown.DrainTimeout = 5 * time.Second
@@ -38,7 +38,7 @@ func failoverSettings(t testing.TB, zone, etcd string) *config.Process {
 }
 
 // meet has edges know each other.
-func meet(all ...*config.Process) {
+func meet(all ...*config.Bootstrap) {
 	for _, p := range all {
 		for _, other := range all {
 			if other != p {
@@ -91,7 +91,7 @@ func (r *running) answers(want map[string]int) func() error {
 // the DNS of the first edges of a federation fails queries until then.
 func TestEntryOnceReady(t *testing.T) {
 	p := failoverSettings(t, "az1", "http://127.0.0.1:1")
-	p.Failover.Heartbeat, p.Failover.Hold, p.Failover.StepEvery = time.Minute, time.Minute, time.Minute
+	p.Failover.CheckInterval, p.Failover.Hold, p.Failover.StepInterval = time.Minute, time.Minute, time.Minute
 	e, err := New(t.Context(), Options{Process: p, Output: io.Discard})
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestFailoverWithoutConsul(t *testing.T) {
 		return err
 	})
 	eventually(t, "it was frozen for so long that it starts anew", func() error {
-		if left := 2*time.Duration(p2.Failover.Misses)*p2.Failover.Heartbeat - time.Since(frozen); left >= 0 {
+		if left := 2*time.Duration(p2.Failover.ConsecutiveChecks)*p2.Failover.CheckInterval - time.Since(frozen); left >= 0 {
 			return fmt.Errorf("%s are left", left)
 		}
 		return nil

@@ -40,7 +40,7 @@ type received struct {
 // is told, and nothing is passed off as the edge's word, whatever protocols are
 // on both sides.
 func TestForwardingOnEveryProtocol(t *testing.T) {
-	w := startWhole(t, forwardingDocuments, func(p *config.Process) { p.Forwarded = true })
+	w := startWhole(t, forwardingDocuments, func(p *config.Bootstrap) { p.Forwarded = true })
 	tell := func(rw http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(rw).Encode(received{r.Proto, r.RequestURI, r.Host, r.Header})
 	}

@@ -130,9 +130,9 @@ func interopServer(t testing.TB) (address string) {
 func TestGRPCInterop(t *testing.T) {
 	const documents = `[{ id: interop, path: "/**", upstream: interop, timeouts: { request: 20s } },
 		{ apiVersion: grayfed/v1, kind: Service, metadata: { name: interop }, spec: { probe: grpc } }]`
-	w := startWhole(t, documents, func(p *config.Process) {
-		p.Health.Probe.Failures = 1
-		p.Health.Ejection.GatewayFailures, p.Health.Ejection.ConnectFailures = 1, 1
+	w := startWhole(t, documents, func(p *config.Bootstrap) {
+		p.Health.Probe.UnhealthyThreshold = 1
+		p.Health.OutlierDetection.GatewayFailures, p.Health.OutlierDetection.ConnectFailures = 1, 1
 	})
 	w.register("interop", "", interopServer(t), federation.H2C)
 	w.registerIdle("interop", "", federation.H2C)
@@ -167,9 +167,9 @@ func TestGRPCInterop(t *testing.T) {
 // TestShortGRPCDeadlines has a client that gives endpoints too little time: it is
 // told so, and nobody else pays for it.
 func TestShortGRPCDeadlines(t *testing.T) {
-	w := startWhole(t, `[{ id: slow, path: "/**", upstream: slow }, { apiVersion: grayfed/v1, kind: Service, metadata: { name: slow } }]`, func(p *config.Process) {
+	w := startWhole(t, `[{ id: slow, path: "/**", upstream: slow }, { apiVersion: grayfed/v1, kind: Service, metadata: { name: slow } }]`, func(p *config.Bootstrap) {
 		p.Health.Probe.Interval = 5 * time.Minute
-		p.Health.Ejection.GatewayFailures = 1
+		p.Health.OutlierDetection.GatewayFailures = 1
 	})
 	address := w.ca.serve(t, federation.H2C, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/slow/breaks" {

@@ -40,10 +40,10 @@ const hostileDocuments = `
 
 func newHostile(t testing.TB) *hostile {
 	t.Helper()
-	w := startWhole(t, hostileDocuments, func(p *config.Process) {
+	w := startWhole(t, hostileDocuments, func(p *config.Bootstrap) {
 		// Longer than a busy machine stands still: bystanders have no more.
-		p.Listen.Timeouts.Head, p.Listen.Timeouts.Body = 4*time.Second, 4*time.Second
-		p.Health.Ejection.GatewayFailures, p.Health.Ejection.ConnectFailures = 1, 1
+		p.Listen.Timeouts.ReadHeader, p.Listen.Timeouts.Body = 4*time.Second, 4*time.Second
+		p.Health.OutlierDetection.GatewayFailures, p.Health.OutlierDetection.ConnectFailures = 1, 1
 	})
 	h := &hostile{whole: w, origin: newRawOrigin(t)}
 	h.register("hostile", "", h.origin.listener.Addr().String(), federation.HTTP1)

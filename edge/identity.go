@@ -70,7 +70,7 @@ func nextIncarnation(dir string, now time.Time) (next uint64, earlier []uint64, 
 
 // reachableAt is where other edges and people reach this edge's data listener
 // (host:port) and HTTP API (URL).
-func reachableAt(p *config.Process, data, admin net.Addr) (dataAddress, adminURL string) {
+func reachableAt(p *config.Bootstrap, data, admin net.Addr) (dataAddress, adminURL string) {
 	gossipHost, _, _ := net.SplitHostPort(p.Gossip.Advertise)
 	scheme := "http"
 	if p.Admin.TLS.CertFile != "" {

@@ -228,7 +228,7 @@ func TestBodiesThatMoveAreNotCut(t *testing.T) {
 		fmt.Fprintf(&documents, "- { apiVersion: grayfed/v1, kind: Service, metadata: { name: %s-grpc }, spec: { probe: grpc } }\n", zone)
 	}
 	f := newPeered(t)
-	tune := func(p *config.Process) {
+	tune := func(p *config.Bootstrap) {
 		p.Listeners = []config.Listener{{
 			Name: "secure", Address: "127.0.0.1:0", MaxConnections: 1000, HTTP2: true,
 			TLS: &config.ListenTLS{Certificates: []config.Certificate{{CertFile: f.ca.certFile, KeyFile: f.ca.keyFile}}},

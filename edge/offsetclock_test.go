@@ -45,7 +45,7 @@ func TestLeapingClock(t *testing.T) {
 	p := failoverSettings(t, "az1", etcd)
 	// An edge that stands still for twice the misses starts anew: a busy machine
 	// must not look like that.
-	p.Failover.Misses = 100
+	p.Failover.ConsecutiveChecks = 100
 	file := filepath.Join(t.TempDir(), "clock")
 	e := start(t, p, func(e *Edge) { e.now = OffsetClock(file) })
 	e.ready()

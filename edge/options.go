@@ -13,7 +13,7 @@ import (
 // Options configure an [Edge].
 type Options struct {
 	// Process is the settings of edge.yaml. Required.
-	Process *config.Process
+	Process *config.Bootstrap
 	// Version is the program's, for people.
 	Version string
 	// Output takes the access log and the process log. Required.

@@ -88,9 +88,9 @@ func TestOverloadedEdge(t *testing.T) {
 func testTwiceItsCapacity(t *testing.T) {
 	etcd, _ := startEtcd(t)
 	p1, p2 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd)
-	for _, p := range []*config.Process{p1, p2} {
+	for _, p := range []*config.Bootstrap{p1, p2} {
 		usual := config.DefaultFailover()
-		p.Failover.Heartbeat, p.Failover.StepEvery, p.Failover.Hold = usual.Heartbeat, usual.StepEvery, usual.Heartbeat
+		p.Failover.CheckInterval, p.Failover.StepInterval, p.Failover.Hold = usual.CheckInterval, usual.StepInterval, usual.CheckInterval
 	}
 	meet(p1, p2)
 	one, two := startChild(t, p1), start(t, p2)

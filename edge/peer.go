@@ -82,7 +82,7 @@ func (e *Edge) openPeers(ctx context.Context, reg prometheus.Registerer) error {
 	e.peering.listener, err = listen.Open(ctx, listen.Options{
 		Name: "peer", Address: p.Address, MaxConnections: 2 * peerConnections, Gate: places,
 		HTTP1: noHTTP1{}, HTTP2: certified{e.peering.codec, places}, TLS: e.peering.store.Config(),
-		HeadTimeout: e.process.Listen.Timeouts.Head, Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
+		HeadTimeout: e.process.Listen.Timeouts.ReadHeader, Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
 	})
 	if err != nil {
 		return fmt.Errorf("listener for other edges: %w", err)
@@ -97,7 +97,7 @@ func (e *Edge) peerCodec() http2.Options {
 	t := e.process.Listen.Timeouts
 	return http2.Options{
 		Handler: e.gateway.PeerHandler(), Engine: e.data.engine2, Gateway: true,
-		HeadTimeout: t.Head, BodyTimeout: t.Body + peerPatience, WriteTimeout: t.Write + peerPatience, IdleTimeout: t.Idle,
+		HeadTimeout: t.ReadHeader, BodyTimeout: t.Body + peerPatience, WriteTimeout: t.Write + peerPatience, IdleTimeout: t.Idle,
 		MaxStreams: 1024, StreamWindow: peerStreamWindow,
 		MaxHeadBytes: peerHead, MaxTargetBytes: peerHead, MaxFields: peerFields,
 		MinBodyRate: -1, // the edge that has the client sees to it

@@ -63,10 +63,10 @@ func do(t testing.TB, client *http.Client, method, url string, body io.Reader, f
 func TestSpillThroughAnotherEdge(t *testing.T) {
 	f := newPeered(t)
 	documents := releaseDocuments("strict")
-	forwarded := func(p *config.Process) { p.Forwarded = true }
+	forwarded := func(p *config.Bootstrap) { p.Forwarded = true }
 	az1 := f.start("az1-edge", "az1", documents, forwarded)
 	az2 := f.start("az2-edge", "az2", documents, forwarded)
-	direct := f.start("direct", "az3", documents, forwarded, func(p *config.Process) {
+	direct := f.start("direct", "az3", documents, forwarded, func(p *config.Bootstrap) {
 		p.Zones = []config.Zone{{Name: "az2", Reach: config.ReachDirect}}
 	})
 	f.meet()
@@ -274,7 +274,9 @@ func TestNotProcessedGoesOnDownTheLadder(t *testing.T) {
 func TestNoLoops(t *testing.T) {
 	f := newPeered(t)
 	// No probes, so that nobody learns of the endpoints' death but by requests.
-	blind := func(p *config.Process) { p.Health.Probe.Interval, p.Health.Ejection.ConnectFailures = 5*60e9, 1 }
+	blind := func(p *config.Bootstrap) {
+		p.Health.Probe.Interval, p.Health.OutlierDetection.ConnectFailures = 5*60e9, 1
+	}
 	az1, az2 := f.start("az1-edge", "az1", releaseDocuments("strict"), blind), f.start("az2-edge", "az2", releaseDocuments("strict"), blind)
 	f.meet()
 	dead := refusing(t)

@@ -182,7 +182,7 @@ func TestPeerListenerDiesUnderLoad(t *testing.T) {
 func TestEdgesDieUnderLoad(t *testing.T) {
 	f := newPeered(t)
 	documents := releaseDocuments("permissive")
-	az1 := f.start("az1-edge", "az1", documents, func(p *config.Process) {
+	az1 := f.start("az1-edge", "az1", documents, func(p *config.Bootstrap) {
 		p.Upstream.ConnectTimeout = 2 * time.Second // one that is frozen refuses nobody
 	})
 	children := make(map[string]*child)

@@ -55,11 +55,11 @@ func TestProtocolsThroughAnotherEdge(t *testing.T) {
 // passes one that takes less from its own, and disturbs nobody on the way.
 func TestLargeHeadsThroughAnotherEdge(t *testing.T) {
 	f := newPeered(t)
-	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Process) {
-		p.Listen.Limits = config.Limits{HeadBytes: 1 << 20, Fields: 1000}
+	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Bootstrap) {
+		p.Listen.Limits = config.Limits{MaxHeaderBytes: 1 << 20, MaxHeaders: 1000}
 	})
-	az2 := f.start("az2-edge", "az2", releaseDocuments("strict"), func(p *config.Process) {
-		p.Listen.Limits = config.Limits{HeadBytes: 1 << 10, Fields: 8}
+	az2 := f.start("az2-edge", "az2", releaseDocuments("strict"), func(p *config.Bootstrap) {
+		p.Listen.Limits = config.Limits{MaxHeaderBytes: 1 << 10, MaxHeaders: 8}
 	})
 	f.meet()
 	arrived, held := make(chan struct{}, 1), make(chan struct{})
@@ -108,8 +108,8 @@ func TestGRPCThroughAnotherEdge(t *testing.T) {
 		{ apiVersion: grayfed/v1, kind: Service, metadata: { name: interop }, spec: { probe: grpc } }]`
 	f := newPeered(t)
 	az1 := f.start("az1-edge", "az1", documents)
-	az2 := f.start("az2-edge", "az2", documents, func(p *config.Process) {
-		p.Health.Ejection.GatewayFailures, p.Health.Ejection.ConnectFailures = 1, 1
+	az2 := f.start("az2-edge", "az2", documents, func(p *config.Bootstrap) {
+		p.Health.OutlierDetection.GatewayFailures, p.Health.OutlierDetection.ConnectFailures = 1, 1
 	})
 	f.meet()
 	f.registerAs("interop", "only", "az2", "", interopServer(t), federation.H2C)
@@ -171,8 +171,8 @@ const slowDocuments = `
 // that leaves is not.
 func TestTimesThroughAnotherEdge(t *testing.T) {
 	f := newPeered(t)
-	strict := func(p *config.Process) {
-		p.Health.Ejection.GatewayFailures, p.Health.Probe.Interval = 1, 5*time.Minute
+	strict := func(p *config.Bootstrap) {
+		p.Health.OutlierDetection.GatewayFailures, p.Health.Probe.Interval = 1, 5*time.Minute
 	}
 	az1, az2 := f.start("az1-edge", "az1", slowDocuments, strict), f.start("az2-edge", "az2", slowDocuments, strict)
 	f.meet()

@@ -110,7 +110,7 @@ func newPeered(t testing.TB) *peeredEdges {
 }
 
 // settings are those of an edge of a zone.
-func (f *peeredEdges) settings(id, zone, documents string) *config.Process {
+func (f *peeredEdges) settings(id, zone, documents string) *config.Bootstrap {
 	f.t.Helper()
 	p := settings(f.t, zone, f.etcd)
 	p.ID = id
@@ -126,7 +126,7 @@ func (f *peeredEdges) settings(id, zone, documents string) *config.Process {
 }
 
 // start runs an edge; change may alter its settings before.
-func (f *peeredEdges) start(id, zone, documents string, change ...func(*config.Process)) *running {
+func (f *peeredEdges) start(id, zone, documents string, change ...func(*config.Bootstrap)) *running {
 	f.t.Helper()
 	p := f.settings(id, zone, documents)
 	for _, c := range change {

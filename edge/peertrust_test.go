@@ -59,7 +59,7 @@ func TestForgedHopFields(t *testing.T) {
 func TestEdgesSpeakForThemselves(t *testing.T) {
 	f := newPeered(t)
 	documents := releaseDocuments("strict")
-	az1 := f.start("az1-edge", "az1", documents, func(p *config.Process) {
+	az1 := f.start("az1-edge", "az1", documents, func(p *config.Bootstrap) {
 		p.Peer.TLS = f.peers.issueAt("az3-edge", net.IPv4(127, 0, 0, 3))
 	})
 	az2 := f.start("az2-edge", "az2", documents)
@@ -100,7 +100,7 @@ func TestZonesMayUseTheSameAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	az1 := f.start("az1-edge", "az1", documents, func(p *config.Process) { p.Listen.Address = "127.0.0.2:" + port })
+	az1 := f.start("az1-edge", "az1", documents, func(p *config.Bootstrap) { p.Listen.Address = "127.0.0.2:" + port })
 	f.meet()
 	client := clientFrom(t, "127.0.0.1")
 	for _, edge := range []*running{az1, az2} {
@@ -144,7 +144,7 @@ func TestNoProbeReachesDeniedAddresses(t *testing.T) {
 		}
 		reached <- err == nil
 	}()
-	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Process) {
+	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Bootstrap) {
 		p.Registration.DeniedAddresses = []string{":" + portOf(trap.Addr())}
 	})
 	write(t, "register an instance", func() error {
@@ -190,8 +190,8 @@ func shakeHands(t *testing.T, address string, files *config.TLSFiles) error {
 // TestStrangersLeaveRoomForEdges: a host without a certificate cannot hold all connections.
 func TestStrangersLeaveRoomForEdges(t *testing.T) {
 	f := newPeered(t)
-	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Process) {
-		p.Listen.Timeouts.Head = time.Hour // a handshake ends for no other reason
+	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Bootstrap) {
+		p.Listen.Timeouts.ReadHeader = time.Hour // a handshake ends for no other reason
 	})
 	address := az1.edge.peering.listener.Address().String()
 	var first net.Conn

@@ -11,8 +11,8 @@ func gatewayPolicy(p *config.ServicePolicy) gateway.Policy {
 	policy := gateway.Policy{
 		Hash:               hashKeys(p.Hash),
 		LoadBound:          float64(p.HashBalanceFactor) / 100,
-		MaxRequests:        p.MaxRequests,
-		MaxServiceRequests: p.MaxServiceRequests,
+		MaxRequests:        p.MaxRequestsPerEndpoint,
+		MaxServiceRequests: p.MaxRequestsPerService,
 		Queue:              admission.Options{Size: p.Queue.Size, Wait: p.Queue.Timeout},
 		Breaker:            p.Breaker,
 	}

@@ -59,7 +59,7 @@ func (e *Edge) reloadSettings() (changed []string, valid bool) {
 		return nil, true // made in code
 	}
 	before := e.settings.Load()
-	read, err := config.LoadProcess(e.process.File)
+	read, err := config.LoadBootstrap(e.process.File)
 	if err != nil {
 		e.settings.Store(&settingsState{settings: before.settings, problem: err})
 		e.events.Publish(api.Event{Type: api.EventSettingsRejected, Time: e.now().UTC(), Detail: config.Summary(err)})

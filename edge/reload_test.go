@@ -58,7 +58,7 @@ func TestConfigurationsChangeUnderLoad(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	h := &hostile{whole: startWhole(t, changingDocuments(random, 0), func(p *config.Process) {
+	h := &hostile{whole: startWhole(t, changingDocuments(random, 0), func(p *config.Bootstrap) {
 		p.Shutdown.DrainTimeout = patience // of routes, too, that are gone for one change
 		p.Log.Level = "warn"
 	}, func(e *Edge) {

@@ -50,9 +50,9 @@ spec: { path: "/users/**", upstream: users, explain: true, timeouts: { request: 
 `
 
 // settings are those of an edge of a zone, everything on ports of its own.
-func settings(t testing.TB, zone, etcd string) *config.Process {
+func settings(t testing.TB, zone, etcd string) *config.Bootstrap {
 	t.Helper()
-	p := config.DefaultProcess()
+	p := config.DefaultBootstrap()
 	dir := t.TempDir()
 	p.ID, p.Zone, p.Region = zone+"-edge", zone, "east"
 	p.DataDir = filepath.Join(dir, "data")
@@ -108,7 +108,7 @@ func (b *lockedBuffer) String() string {
 }
 
 // start runs an edge; prepare may change it before.
-func start(t testing.TB, p *config.Process, prepare ...func(*Edge)) *running {
+func start(t testing.TB, p *config.Bootstrap, prepare ...func(*Edge)) *running {
 	t.Helper()
 	r := &running{t: t, log: &lockedBuffer{}}
 	var err error

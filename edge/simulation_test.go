@@ -19,7 +19,7 @@ func simulated(t *testing.T) simulation.Grayfed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := config.DefaultProcess()
+	p := config.DefaultBootstrap()
 	p.Log.Level = "error"
 	e := &Edge{process: p}
 	e.log, _, _ = newLog(p.Log, t.Output())

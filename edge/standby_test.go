@@ -76,7 +76,7 @@ func TestExpiredTokenDoesNotDisarm(t *testing.T) {
 	meet(p1, p2)
 	withConsul(cluster, p1, p2)
 	expiring := cluster.Token("expiring", string(rules))
-	for p, token := range map[*config.Process]string{p1: expiring, p2: cluster.Token("other", string(rules))} {
+	for p, token := range map[*config.Bootstrap]string{p1: expiring, p2: cluster.Token("other", string(rules))} {
 		p.Consul.TokenFile = filepath.Join(t.TempDir(), "token")
 		writeFile(t, p.Consul.TokenFile, token)
 	}

@@ -18,7 +18,7 @@ import (
 // TestServesWhileStopping: load balancers that check the data port learn that the edge is
 // stopping, and clients are served all the same.
 func TestServesWhileStopping(t *testing.T) {
-	w := startWhole(t, testDocuments, func(*config.Process) {})
+	w := startWhole(t, testDocuments, func(*config.Bootstrap) {})
 	for _, c := range []struct {
 		stopping bool
 		ping     string
@@ -55,7 +55,7 @@ func TestTellsHowManyRequestsItCuts(t *testing.T) {
 		<-r.Context().Done()
 	}))
 	defer server.Close()
-	w := startWhole(t, testDocuments, func(p *config.Process) { p.Shutdown.DrainTimeout = 0 })
+	w := startWhole(t, testDocuments, func(p *config.Bootstrap) { p.Shutdown.DrainTimeout = 0 })
 	w.register("users", "v1", strings.TrimPrefix(server.URL, "http://"), federation.HTTP1)
 	for _, protocols := range []func(*http.Protocols){
 		func(p *http.Protocols) { p.SetHTTP1(true) },
@@ -96,7 +96,7 @@ func TestAlive(t *testing.T) {
 
 // TestStopsWithin: the time that is told covers the wait for DNS answers to run out.
 func TestStopsWithin(t *testing.T) {
-	e := &Edge{process: &config.Process{
+	e := &Edge{process: &config.Bootstrap{
 		Shutdown: config.Shutdown{Delay: 10 * time.Second, DrainTimeout: time.Minute},
 		DNS:      &config.DNS{TTL: time.Minute},
 	}}
@@ -115,7 +115,7 @@ func TestConnectionsAreKeptWhileLeavingDNS(t *testing.T) {
 	etcd, _ := startEtcd(t)
 	p := failoverSettings(t, "az1", etcd)
 	p.DNS.TTL, p.Shutdown.Delay = 5*time.Second, time.Nanosecond
-	p.Failover.Misses = 100 // an edge that stands still for twice as long goes out, and then has nothing to leave
+	p.Failover.ConsecutiveChecks = 100 // an edge that stands still for twice as long goes out, and then has nothing to leave
 	e := start(t, p)
 	e.ready()
 	eventually(t, "in DNS", isIn(t, e.api))

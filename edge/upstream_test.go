@@ -116,7 +116,7 @@ func TestURLUpstreamsSpeakTheirScheme(t *testing.T) {
 	for scheme, s := range schemes {
 		fmt.Fprintf(&documents, "- { id: %s, path: /%[1]s, upstream: '%[1]s://%s' }\n", scheme, ca.upstreamOf(t, s.protocol))
 	}
-	w := startWhole(t, documents.String(), func(p *config.Process) { p.Upstream.TLS.CAFile = ca.certFile })
+	w := startWhole(t, documents.String(), func(p *config.Bootstrap) { p.Upstream.TLS.CAFile = ca.certFile })
 	for scheme, s := range schemes {
 		eventually(t, "an answer of "+scheme, func() error {
 			response, err := http.Get(w.url("/" + scheme))
@@ -139,7 +139,7 @@ func TestSlowHandshake(t *testing.T) {
 	ca := newAuthority(t)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }))
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{ca.pair}, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		time.Sleep(2 * config.DefaultProcess().Upstream.ConnectTimeout)
+		time.Sleep(2 * config.DefaultBootstrap().Upstream.ConnectTimeout)
 		return nil, nil //nolint:nilnil // the configuration stays as it is
 	}}
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // of those that are gone
@@ -149,8 +149,8 @@ func TestSlowHandshake(t *testing.T) {
 
 	w := startWhole(t, fmt.Sprintf(`[{ apiVersion: grayfed/v1, kind: Service, metadata: { name: registered }, spec: {} },
 		{ id: url, path: /url, upstream: "https://%s" }, { id: registered, path: "/registered/**", upstream: registered }]`, address),
-		func(p *config.Process) {
-			p.Upstream.ConnectTimeout, p.Upstream.TLS.CAFile = config.DefaultProcess().Upstream.ConnectTimeout, ca.certFile
+		func(p *config.Bootstrap) {
+			p.Upstream.ConnectTimeout, p.Upstream.TLS.CAFile = config.DefaultBootstrap().Upstream.ConnectTimeout, ca.certFile
 		})
 	for _, id := range []string{"a", "b"} { // two, so that a request has somewhere else to go
 		w.registerAs(id, "registered", "", address, federation.HTTPS)

@@ -189,9 +189,9 @@ var talkKinds = []string{"ws", "wss", "h2c", "h2"}
 // newLasting runs an edge before two versions of a chat.
 func newLasting(t testing.TB, drain time.Duration) *hostile {
 	t.Helper()
-	h := &hostile{whole: startWhole(t, lastingDocuments, func(p *config.Process) {
+	h := &hostile{whole: startWhole(t, lastingDocuments, func(p *config.Bootstrap) {
 		p.Shutdown.DrainTimeout = drain
-		p.Health.Ejection.GatewayFailures, p.Health.Ejection.ConnectFailures = 1, 1
+		p.Health.OutlierDetection.GatewayFailures, p.Health.OutlierDetection.ConnectFailures = 1, 1
 	})}
 	for _, version := range []string{"v1", "v2-beta"} {
 		h.register("chat", version, h.ca.serve(t, federation.HTTP1, chat(version)), federation.HTTP1)

@@ -22,7 +22,7 @@ type whole struct {
 }
 
 // startWhole runs one on documents; tune may change its settings before.
-func startWhole(t testing.TB, documents string, tune func(*config.Process), prepare ...func(*Edge)) *whole {
+func startWhole(t testing.TB, documents string, tune func(*config.Bootstrap), prepare ...func(*Edge)) *whole {
 	t.Helper()
 	etcd, _ := startEtcd(t)
 	p := settings(t, "az1", etcd)

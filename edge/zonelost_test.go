@@ -22,9 +22,9 @@ func TestZoneIsGivenUpWithItsEdge(t *testing.T) {
 	p1, p2 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd)
 	meet(p1, p2)
 	// Nothing but the zone's end moves requests.
-	p1.Health.Ejection.ConnectFailures, p1.Health.Ejection.GatewayFailures = 1000, 1000
+	p1.Health.OutlierDetection.ConnectFailures, p1.Health.OutlierDetection.GatewayFailures = 1000, 1000
 	p1.Upstream.ConnectTimeout = 5 * time.Second
-	p1.Health.Probe.Interval, p1.Health.Probe.Failures, p1.Health.Ejection.WindowPercent = 5*time.Minute, 100, 100
+	p1.Health.Probe.Interval, p1.Health.Probe.UnhealthyThreshold, p1.Health.OutlierDetection.FailurePercentage = 5*time.Minute, 100, 100
 	one, two := start(t, p1), startChild(t, p2)
 	one.ready()
 	two.ready()

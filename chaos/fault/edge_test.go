@@ -45,7 +45,7 @@ func (z *oneZone) Client(string) (*api.Client, error) {
 func newOneZone(t *testing.T) (*oneZone, *api.Client) {
 	t.Helper()
 	etcd, _ := etcdtest.Start(t)
-	p := config.DefaultProcess()
+	p := config.DefaultBootstrap()
 	p.ID, p.Zone, p.Region = "az1-edge", "az1", "east"
 	p.DataDir = filepath.Join(t.TempDir(), "data")
 	p.Documents = file(t, goodDocuments)

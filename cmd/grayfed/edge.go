@@ -50,7 +50,7 @@ Everything that is wrong with FILE is printed, one problem a line.`,
 			hangups := make(chan os.Signal, 1)
 			signal.Notify(hangups, syscall.SIGHUP)
 			defer signal.Stop(hangups)
-			settings, err := config.LoadProcess(file)
+			settings, err := config.LoadBootstrap(file)
 			if err != nil {
 				return err
 			}

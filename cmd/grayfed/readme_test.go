@@ -52,7 +52,7 @@ func TestReadmeSettings(t *testing.T) {
 				t.Errorf("block %d: %v\n%s", n, err, block)
 				continue
 			}
-			if len(report.Processes) > 0 {
+			if len(report.Bootstraps) > 0 {
 				edges++
 				conforms(t, "edge", block)
 			}

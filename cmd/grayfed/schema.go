@@ -9,7 +9,7 @@ import (
 )
 
 func newSchemaCommand() *cobra.Command {
-	schemas := map[string]func() []byte{"edge": config.ProcessSchema, "documents": config.DocumentsSchema}
+	schemas := map[string]func() []byte{"edge": config.BootstrapSchema, "documents": config.DocumentsSchema}
 	return &cobra.Command{
 		Use:   "schema edge|documents",
 		Short: "Print the JSON Schema of edge.yaml or of documents, for editors",

@@ -94,7 +94,7 @@ func newValidation(report *config.Report, problems config.Problems) *validation 
 	v := &validation{
 		Valid:    len(problems) == 0,
 		Files:    append([]string{}, report.Files...),
-		Edges:    append([]string{}, report.Processes...),
+		Edges:    append([]string{}, report.Bootstraps...),
 		Rewrites: []rewritten{},
 		Problems: findings(problems), Warnings: findings(report.Warnings),
 	}

@@ -86,7 +86,7 @@ func startStandby(t *testing.T) (data, admin string) {
 	if err := os.WriteFile(documents, []byte("[{ id: fails, path: /fails, upstream: 'http://127.0.0.1:1' }]"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	process, err := config.ParseProcess("edge.yaml", fmt.Appendf(nil, `
+	process, err := config.ParseBootstrap("edge.yaml", fmt.Appendf(nil, `
 id: az3-edge
 zone: az3
 data_dir: %q

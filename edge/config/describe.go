@@ -123,11 +123,11 @@ func describer(see func(key)) *decoder {
 	return d
 }
 
-// processKeys are the keys of edge.yaml with their defaults.
-func processKeys() (keys []key) {
+// bootstrapKeys are the keys of edge.yaml with their defaults.
+func bootstrapKeys() (keys []key) {
 	d := describer(func(k key) { keys = append(keys, k) })
 	if o, ok := d.object(&yaml.Node{Kind: yaml.MappingNode}, ""); ok {
-		DefaultProcess().decode(o)
+		DefaultBootstrap().decode(o)
 	}
 	return keys
 }

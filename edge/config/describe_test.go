@@ -8,7 +8,7 @@ import (
 // TestEveryKeyHasAMeaning: one sentence, which the reference, the schemas and
 // editors show.
 func TestEveryKeyHasAMeaning(t *testing.T) {
-	all := processKeys()
+	all := bootstrapKeys()
 	for _, kind := range []Kind{KindRoute, KindService, KindRelease} {
 		all = append(all, documentKeys(kind)...)
 	}

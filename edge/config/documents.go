@@ -108,16 +108,16 @@ type ServicePolicy struct {
 	// HashBalanceFactor is the percentage of its share of the requests in flight an endpoint may
 	// have, plus 16, before its keys go to others; 0: no bound.
 	HashBalanceFactor int
-	// MaxRequests bounds what this edge has in flight to one endpoint; 0: only
+	// MaxRequestsPerEndpoint bounds what this edge has in flight to one endpoint; 0: only
 	// [Upstream.MaxConnections] does. Requests whose bodies are still on their way get
 	// half of it at most, except for gRPC.
-	MaxRequests int
-	// MaxServiceRequests bounds what this edge has in flight to the whole service; 0:
+	MaxRequestsPerEndpoint int
+	// MaxRequestsPerService bounds what this edge has in flight to the whole service; 0:
 	// no bound. Requests whose bodies are still on their way get half of it at most.
-	MaxServiceRequests int
-	Queue              Queue
-	Breaker            *breaker.Options // nil: none
-	Timeouts           Timeouts         // of the service's routes that set none
+	MaxRequestsPerService int
+	Queue                 Queue
+	Breaker               *breaker.Options // nil: none
+	Timeouts              Timeouts         // of the service's routes that set none
 }
 
 // DefaultServicePolicy is what upstreams by URL get, and services whose document

@@ -113,12 +113,12 @@ func TestEveryKeyIsRead(t *testing.T) {
 	for name, want := range map[string]config.ServicePolicy{
 		"users": {
 			Balance: config.BalanceHash, Hash: []config.HashKey{{Header: "x-user"}, {Query: "user"}}, HashBalanceFactor: 150,
-			MaxRequests: 500, MaxServiceRequests: 2000, Queue: config.Queue{Size: 100, Timeout: 250 * time.Millisecond},
+			MaxRequestsPerEndpoint: 500, MaxRequestsPerService: 2000, Queue: config.Queue{Size: 100, Timeout: 250 * time.Millisecond},
 			Breaker:  &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, Trials: 2},
 			Timeouts: config.Timeouts{Connect: 50 * time.Millisecond, TLS: 300 * time.Millisecond, Idle: time.Minute, Request: 5 * time.Second},
 		},
 		"orders": {
-			Balance: config.BalanceWeighted, MaxRequests: 10, Queue: config.Queue{Size: 1, Timeout: 3 * time.Second}, Breaker: &steady,
+			Balance: config.BalanceWeighted, MaxRequestsPerEndpoint: 10, Queue: config.Queue{Size: 1, Timeout: 3 * time.Second}, Breaker: &steady,
 			Timeouts: config.Timeouts{TLS: 5 * time.Second, Idle: time.Minute, Request: 15 * time.Second},
 		},
 	} {
@@ -353,7 +353,7 @@ func TestUnreadablePaths(t *testing.T) {
 		if _, err := config.ReadDocuments(path); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
-		if _, err := config.LoadProcess(path); err == nil || !strings.Contains(err.Error(), "found ") {
+		if _, err := config.LoadBootstrap(path); err == nil || !strings.Contains(err.Error(), "found ") {
 			t.Errorf("%v", err)
 		}
 	}
@@ -364,7 +364,7 @@ func TestDocumentsAreNotSettings(t *testing.T) {
 	if _, err := config.ReadDocuments("testdata/accepted/edge.yaml"); err == nil || !strings.Contains(err.Error(), "found process settings") {
 		t.Errorf("settings as documents: %v", err)
 	}
-	if _, err := config.LoadProcess("testdata/accepted/bare-list.yaml"); err == nil || !strings.Contains(err.Error(), "found a list, allowed a mapping") {
+	if _, err := config.LoadBootstrap("testdata/accepted/bare-list.yaml"); err == nil || !strings.Contains(err.Error(), "found a list, allowed a mapping") {
 		t.Errorf("documents as settings: %v", err)
 	}
 }

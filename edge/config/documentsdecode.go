@@ -172,7 +172,7 @@ func (s *draft) document(d *decoder, n *yaml.Node, field string) {
 	}
 	if !isDocument(n) {
 		found := "a mapping without apiVersion and kind"
-		if looksLikeProcess(n) {
+		if looksLikeBootstrap(n) {
 			found = "process settings"
 		}
 		d.problem(n, field, found, "a document (apiVersion, kind, metadata, spec) or a list of routes")
@@ -247,8 +247,8 @@ func printableASCII(text string) bool {
 	return !slices.ContainsFunc([]byte(text), func(c byte) bool { return c <= ' ' || c > '~' })
 }
 
-// looksLikeProcess tells edge.yaml from a document.
-func looksLikeProcess(n *yaml.Node) bool {
+// looksLikeBootstrap tells edge.yaml from a document.
+func looksLikeBootstrap(n *yaml.Node) bool {
 	for _, key := range []string{"zone", "documents", "listen", "admin", "etcd", "gossip"} {
 		if hasKey(n, key) {
 			return true

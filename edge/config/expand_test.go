@@ -20,7 +20,7 @@ func TestVariablesAreExpanded(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	p, err := config.ParseProcess(filepath.Join(dir, "edge.yaml"), []byte(`
+	p, err := config.ParseBootstrap(filepath.Join(dir, "edge.yaml"), []byte(`
 id: ${file:id}
 zone: ${ZONE}
 region: "${NO_SUCH_VARIABLE:-east}-${ZONE}"
@@ -40,13 +40,13 @@ log:
 		t.Fatal(err)
 	}
 	if p.ID != "e-7" || p.Zone != "az9" || p.Region != "east-az9" || p.Cluster != "c1" || p.DataDir != "/$ZONE/${ZONE}/$5" ||
-		p.Documents != filepath.Join(dir, "e-7") || p.Listen.MaxConnections != 77 || p.Listen.Limits.Fields != 77 || p.Listen.Timeouts.Idle != 2*time.Minute ||
+		p.Documents != filepath.Join(dir, "e-7") || p.Listen.MaxConnections != 77 || p.Listen.Limits.MaxHeaders != 77 || p.Listen.Timeouts.Idle != 2*time.Minute ||
 		p.Listen.Address != ":8081" || !slices.Equal(p.ZoneOrder, []string{"az1", "az9"}) || p.Log.Access {
 		t.Errorf("%+v", p)
 	}
 
 	// What is in a variable stays one text.
-	if _, err = config.ParseProcess("edge.yaml", []byte(minimal+"gossip:\n  peers:\n  - ${PEER}\n")); err == nil ||
+	if _, err = config.ParseBootstrap("edge.yaml", []byte(minimal+"gossip:\n  peers:\n  - ${PEER}\n")); err == nil ||
 		!strings.Contains(err.Error(), `gossip.peers[0]: found "a:1, b: {c}\n- d", allowed host:port`) {
 		t.Errorf("a variable that looks like YAML: %v", err)
 	}
@@ -70,7 +70,7 @@ cluster: ${REGION
 data_dir: ${A:-${B}}
 `)
 	file := filepath.Join(dir, "edge.yaml")
-	_, err := config.LoadProcess(file)
+	_, err := config.LoadBootstrap(file)
 	if err == nil {
 		t.Fatal("accepted")
 	}
@@ -124,7 +124,7 @@ consul: { token_file: consul.token }
 		t.Fatal(err)
 	}
 	golden(t, "testdata/missing-files.golden", strings.ReplaceAll(config.Problems(report.Warnings).Error(), dir+"/", "")+"\n")
-	if _, err := config.LoadProcess(file); err != nil {
+	if _, err := config.LoadBootstrap(file); err != nil {
 		t.Errorf("loading: %v", err)
 	}
 
@@ -138,7 +138,7 @@ consul: { token_file: consul.token }
 func TestFilesAreSecret(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "key"), "a secret!")
-	_, err := config.ParseProcess(filepath.Join(dir, "edge.yaml"), []byte("id: ${file:key}\nzone: az1\ndocuments: d\nlog: { level: '${file:key}' }\n"))
+	_, err := config.ParseBootstrap(filepath.Join(dir, "edge.yaml"), []byte("id: ${file:key}\nzone: az1\ndocuments: d\nlog: { level: '${file:key}' }\n"))
 	if err == nil || strings.Contains(err.Error(), "a secret!") || strings.Count(err.Error(), "found the content of "+dir+"/key, allowed") != 2 {
 		t.Errorf("%v", err)
 	}

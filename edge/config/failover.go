@@ -17,15 +17,15 @@ type Failover struct {
 	Role   string
 	Weight int // relative to the other edges'
 	// Misses checks in a row, Heartbeat apart, make a change certain.
-	Heartbeat time.Duration
-	Misses    int
-	Hold      time.Duration // Heartbeat at least
+	CheckInterval     time.Duration
+	ConsecutiveChecks int
+	Hold              time.Duration // Heartbeat at least
 	// Steps are the rising percentages of its weight that a returning edge gets, each
 	// for StepEvery.
-	Steps     []int
-	StepEvery time.Duration // Heartbeat at least
-	Addresses []netip.Addr  // nil: that of the data listener
-	Port      int           // 0: that of the data listener
+	Steps        []int
+	StepInterval time.Duration // Heartbeat at least
+	Addresses    []netip.Addr  // nil: that of the data listener
+	Port         int           // 0: that of the data listener
 }
 
 // Consul is where this edge publishes its entry, and learns of the others'.
@@ -57,14 +57,14 @@ const (
 // DefaultFailover is a primary with every default.
 func DefaultFailover() *Failover {
 	return &Failover{
-		Role: "primary", Weight: 50, Heartbeat: 500 * millisecond, Misses: 3,
-		Hold: 10 * time.Second, Steps: []int{10, 25, 50, 100}, StepEvery: 5 * time.Second,
+		Role: "primary", Weight: 50, CheckInterval: 500 * millisecond, ConsecutiveChecks: 3,
+		Hold: 10 * time.Second, Steps: []int{10, 25, 50, 100}, StepInterval: 5 * time.Second,
 	}
 }
 
 // failover reads the three sections. An empty failover section is a primary
 // with every default.
-func (p *Process) failover(o *object) {
+func (p *Bootstrap) failover(o *object) {
 	o.optional("failover", "This edge's entry in DNS, and when clients are sent to it.", func(o *object) {
 		p.Failover = DefaultFailover()
 		p.Failover.decode(o)
@@ -84,12 +84,12 @@ func (f *Failover) decode(o *object) {
 	o.integer("weight", &f.Weight, minWeight, maxWeight, "The edge's share of the clients, relative to the weights of the other edges.")
 	o.removed("primaries", "a list of zones, which is no longer needed",
 		"no primaries: delete them, a standby now stands in for all primaries of the federation")
-	o.duration("check_interval", &f.Heartbeat, 100*millisecond, 10*time.Second, "Time between two checks of the other edges.")
-	o.integer("consecutive_checks", &f.Misses, 1, 20, "Consecutive checks that must agree before anything changes.")
+	o.duration("check_interval", &f.CheckInterval, 100*millisecond, 10*time.Second, "Time between two checks of the other edges.")
+	o.integer("consecutive_checks", &f.ConsecutiveChecks, 1, 20, "Consecutive checks that must agree before anything changes.")
 	o.duration("hold", &f.Hold, 100*millisecond, time.Hour,
 		"Shortest time that an edge stays out of service after a failure, that a standby stays in service, and that a zone has no usable instance before its edge goes out of service.")
 	o.integers("steps", &f.Steps, 1, 100, "Percentages of its weight that a returning edge gets one after the other.")
-	o.duration("step_interval", &f.StepEvery, 100*millisecond, time.Hour, "How long each of the steps lasts.")
+	o.duration("step_interval", &f.StepInterval, 100*millisecond, time.Hour, "How long each of the steps lasts.")
 	o.absent("addresses", "the address of listen")
 	o.addresses("addresses", &f.Addresses, maxTargets, "IP addresses at which clients reach this edge; required when clients cannot reach the address of listen.")
 	o.absent("port", "the port of listen")
@@ -120,7 +120,7 @@ func (d *DNS) decode(o *object) {
 
 // validateFailover judges the three sections together; addresses of listeners
 // are judged with the others.
-func (p *Process) validateFailover(e *fieldErrors) {
+func (p *Bootstrap) validateFailover(e *fieldErrors) {
 	const needed = "failover with it, which is this edge's entry"
 	if p.Failover != nil {
 		p.Failover.validate(e, p)
@@ -139,16 +139,16 @@ func (p *Process) validateFailover(e *fieldErrors) {
 	}
 }
 
-func (f *Failover) validate(e *fieldErrors, p *Process) {
+func (f *Failover) validate(e *fieldErrors, p *Bootstrap) {
 	local := addressOnLoopback(p.Gossip.Bind) // all edges are on this machine, to try them
 	if f.Role == standby && p.Consul == nil && !local {
 		e.add("failover.role", "standby without a consul section", "standby only with consul, since a standby goes into service when Consul agrees that all primaries are dead")
 	}
-	if f.Hold < f.Heartbeat {
-		e.add("failover.hold", spell(f.Hold), "at least failover.check_interval, "+spell(f.Heartbeat))
+	if f.Hold < f.CheckInterval {
+		e.add("failover.hold", spell(f.Hold), "at least failover.check_interval, "+spell(f.CheckInterval))
 	}
-	if f.StepEvery < f.Heartbeat {
-		e.add("failover.step_interval", spell(f.StepEvery), "at least failover.check_interval, "+spell(f.Heartbeat))
+	if f.StepInterval < f.CheckInterval {
+		e.add("failover.step_interval", spell(f.StepInterval), "at least failover.check_interval, "+spell(f.CheckInterval))
 	}
 	if len(f.Steps) == 0 {
 		e.add("failover.steps", "no step", "at least one")

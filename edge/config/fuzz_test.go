@@ -139,11 +139,11 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 			spec["baseline"] = selector(*s.Baseline)
 		}
 		limits := m{"queue": m{"size": policy.Queue.Size, "timeout": policy.Queue.Timeout.String()}}
-		if policy.MaxRequests > 0 {
-			limits["max_requests_per_endpoint"] = policy.MaxRequests
+		if policy.MaxRequestsPerEndpoint > 0 {
+			limits["max_requests_per_endpoint"] = policy.MaxRequestsPerEndpoint
 		}
-		if policy.MaxServiceRequests > 0 {
-			limits["max_requests_per_service"] = policy.MaxServiceRequests
+		if policy.MaxRequestsPerService > 0 {
+			limits["max_requests_per_service"] = policy.MaxRequestsPerService
 		}
 		spec["limits"] = limits
 		add(config.KindService, s.Name, spec)
@@ -191,7 +191,7 @@ func rewritten(spec map[string]any, r *rewrite.Rule) {
 func FuzzProcess(f *testing.F) {
 	seeds(f)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		process, err := config.ParseProcess("edge.yaml", data)
+		process, err := config.ParseBootstrap("edge.yaml", data)
 		if err != nil {
 			if process != nil || err.Error() == "" {
 				t.Fatalf("refused without a reason, or half: %v, %v", process, err)

@@ -86,7 +86,7 @@ func TestAcceptedAsItStands(t *testing.T) {
 			t.Errorf("%s is refused:\n%v", file, err)
 			continue
 		}
-		if process := strings.HasSuffix(file, "edge.yaml"); process != (len(report.Processes) == 1) || process == (report.Documents != nil) {
+		if process := strings.HasSuffix(file, "edge.yaml"); process != (len(report.Bootstraps) == 1) || process == (report.Documents != nil) {
 			t.Errorf("%s is taken for the wrong kind: %+v", file, report)
 		}
 	}

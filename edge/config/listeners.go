@@ -57,12 +57,12 @@ const (
 func defaultListener() Listener { return Listener{MaxConnections: 50_000, HTTP2: true} }
 
 // DataListeners are all listeners for clients, that of listen first.
-func (p *Process) DataListeners() []Listener {
+func (p *Bootstrap) DataListeners() []Listener {
 	return append([]Listener{p.Listen.Listener}, p.Listeners...)
 }
 
 // listeners reads the further listeners.
-func (p *Process) listeners(o *object) {
+func (p *Bootstrap) listeners(o *object) {
 	o.list("listeners", maxList, "Further listeners for clients, with the timeouts and limits of listen.", func(o *object) {
 		l := defaultListener()
 		o.require("name", nameRule)
@@ -133,7 +133,7 @@ func (t *ListenTLS) decode(o *object) {
 
 // validateListeners is about what listeners say taken together; addresses are
 // judged with those of the other listeners of the process.
-func (p *Process) validateListeners(e *fieldErrors) {
+func (p *Bootstrap) validateListeners(e *fieldErrors) {
 	p.Listen.validate(e, mainListener)
 	names := map[string]bool{mainListener: true}
 	for i := range p.Listeners {

@@ -34,7 +34,7 @@ type Peer struct {
 }
 
 // ReachOf is how endpoints of a zone are reached.
-func (p *Process) ReachOf(zone string) string {
+func (p *Bootstrap) ReachOf(zone string) string {
 	if zone == p.Zone {
 		return ReachDirect
 	}
@@ -45,7 +45,7 @@ func (p *Process) ReachOf(zone string) string {
 }
 
 // decodeReach reads how other zones are reached.
-func (p *Process) decodeReach(o *object) {
+func (p *Bootstrap) decodeReach(o *object) {
 	reaches := []string{ReachDirect, ReachGateway}
 	o.choice("reach", &p.Reach, reaches, "How endpoints of other zones are reached: directly, or through an edge of their zone.")
 	o.optional("zones", "Other zones that are reached in another way than reach says.", func(o *object) {
@@ -79,7 +79,7 @@ func (p *Process) decodeReach(o *object) {
 	})
 }
 
-func (p *Process) validateReach(e *fieldErrors) {
+func (p *Bootstrap) validateReach(e *fieldErrors) {
 	gateway := ""
 	if p.Reach == ReachGateway {
 		gateway = "reach: " + ReachGateway

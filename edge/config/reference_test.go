@@ -24,7 +24,7 @@ This page is made from the code that decodes the configuration:
 
 `)
 	var general, sections []*entry
-	for _, e := range treeOf(processKeys()).fields {
+	for _, e := range treeOf(bootstrapKeys()).fields {
 		if e.fields == nil && e.item == nil {
 			general = append(general, e)
 		} else {

@@ -193,8 +193,8 @@ func defaultQueue() Queue { return Queue{Size: 10_000, Timeout: 3 * time.Second}
 func decodeLimits(o *object, p *ServicePolicy) {
 	o.below("limits", "How many requests this edge sends to the service at a time.", func(o *object) {
 		o.absent("max_requests_per_endpoint", "what upstream.max_connections can carry")
-		o.integer("max_requests_per_endpoint", &p.MaxRequests, 1, federation.MaxCapacity, "Most requests in progress at one endpoint.")
-		o.integer("max_requests_per_service", &p.MaxServiceRequests, 1, math.MaxInt32, "Most requests in progress at all endpoints together.")
+		o.integer("max_requests_per_endpoint", &p.MaxRequestsPerEndpoint, 1, federation.MaxCapacity, "Most requests in progress at one endpoint.")
+		o.integer("max_requests_per_service", &p.MaxRequestsPerService, 1, math.MaxInt32, "Most requests in progress at all endpoints together.")
 		o.below("queue", "Where requests wait while every endpoint that could take them is at a limit.", func(o *object) {
 			o.integer("size", &p.Queue.Size, 0, admission.MaxSize, "Most requests that wait; with 0, further requests get 503 at once.")
 			o.duration("timeout", &p.Queue.Timeout, admission.MinWait, admission.MaxWait, "How long a request waits before it gets 503.")

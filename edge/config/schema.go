@@ -13,9 +13,9 @@ type schema map[string]any
 
 const draft7 = "http://json-schema.org/draft-07/schema#"
 
-// ProcessSchema returns the JSON Schema of edge.yaml.
-func ProcessSchema() []byte {
-	s := treeOf(processKeys()).mapping(true)
+// BootstrapSchema returns the JSON Schema of edge.yaml.
+func BootstrapSchema() []byte {
+	s := treeOf(bootstrapKeys()).mapping(true)
 	s["$schema"], s["title"] = draft7, "edge.yaml of grayfed"
 	s["definitions"] = schema{"variable": schema{
 		"type": "string", "pattern": `\$\{[^}]+\}`,

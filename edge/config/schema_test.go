@@ -49,7 +49,7 @@ func conforms(schema *jsonschema.Schema, text []byte) error {
 }
 
 func TestSchemasAcceptWhatTheDecoderAccepts(t *testing.T) {
-	process, documents := compile(t, config.ProcessSchema()), compile(t, config.DocumentsSchema())
+	process, documents := compile(t, config.BootstrapSchema()), compile(t, config.DocumentsSchema())
 	for _, file := range append(cases(t, "accepted"), cases(t, "warnings")...) {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -72,7 +72,7 @@ func TestSchemasRefuseMistakes(t *testing.T) {
 		"bomb.yaml", "cycle.yaml", "duplicates.yaml", "empty.yaml", "syntax.yaml", "syntax-later.yaml", // no values to validate
 		"failover-primary.yaml", "reach-peer.yaml", "reach-without-peer.yaml",
 	}
-	process, documents := compile(t, config.ProcessSchema()), compile(t, config.DocumentsSchema())
+	process, documents := compile(t, config.BootstrapSchema()), compile(t, config.DocumentsSchema())
 	for _, file := range cases(t, "problems") {
 		if slices.Contains(beyond, filepath.Base(file)) {
 			continue
@@ -82,7 +82,7 @@ func TestSchemasRefuseMistakes(t *testing.T) {
 			t.Fatal(err)
 		}
 		schema := documents
-		if report, _ := config.Validate([]string{file}); len(report.Processes) > 0 {
+		if report, _ := config.Validate([]string{file}); len(report.Bootstraps) > 0 {
 			schema = process
 		}
 		if conforms(schema, text) == nil {
@@ -94,7 +94,7 @@ func TestSchemasRefuseMistakes(t *testing.T) {
 // TestSchemaOfOneKey: each mistake alone is found where it is, and its correct
 // twin is none.
 func TestSchemaOfOneKey(t *testing.T) {
-	process, documents := compile(t, config.ProcessSchema()), compile(t, config.DocumentsSchema())
+	process, documents := compile(t, config.BootstrapSchema()), compile(t, config.DocumentsSchema())
 	const route, service = "- { id: a, upstream: u, %s }", "{ apiVersion: grayfed/v1, kind: Service, metadata: { name: s }, spec: { %s } }"
 	for _, c := range []struct{ in, right, wrong, at string }{
 		{minimal + "%s", "region: 7", "regio: east", "additional properties 'regio'"},

@@ -72,7 +72,7 @@ func (s Settings) Find(key string) *Setting {
 }
 
 // derive notes the value that an absent setting was given because of another one.
-func (p *Process) derive(key string, value any, from string) {
+func (p *Bootstrap) derive(key string, value any, from string) {
 	s, other := p.Settings.Find(key), p.Settings.Find(from)
 	if s == nil || other == nil {
 		return // not read from a file

@@ -29,7 +29,7 @@ func TestSettings(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "bind"), "127.0.0.9:7946\n")
 	t.Setenv("ZONE", "az9")
-	p, err := config.ParseProcess(filepath.Join(dir, "edge.yaml"), []byte(`id: ${ZONE}-edge
+	p, err := config.ParseBootstrap(filepath.Join(dir, "edge.yaml"), []byte(`id: ${ZONE}-edge
 zone: ${ZONE}
 documents: documents
 listen:
@@ -89,7 +89,7 @@ spec:
 func TestSettingsThatDiffer(t *testing.T) {
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")
-	read := func(text, content string) *config.Process {
+	read := func(text, content string) *config.Bootstrap {
 		write(t, secret, content)
 		return settings(t, minimal+"region: ${file:"+secret+"}\n"+text)
 	}

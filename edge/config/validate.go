@@ -12,8 +12,8 @@ import (
 
 // Report is what [Validate] found to be there.
 type Report struct {
-	Files     []string // that were read, sorted
-	Processes []string // those of them that are process settings
+	Files      []string // that were read, sorted
+	Bootstraps []string // those of them that are process settings
 	// Documents are those of all the other files, as one set; nil when no file
 	// has documents.
 	Documents *Documents
@@ -45,12 +45,12 @@ func Validate(paths []string) (*Report, error) {
 			}
 			seen[file.Name] = true
 			report.Files = append(report.Files, file.Name)
-			if !isProcess(file) {
+			if !isBootstrap(file) {
 				documents = append(documents, file)
 				continue
 			}
-			report.Processes = append(report.Processes, file.Name)
-			process, err := parseProcess(file.Name, file.Data, &warnings)
+			report.Bootstraps = append(report.Bootstraps, file.Name)
+			process, err := parseBootstrap(file.Name, file.Data, &warnings)
 			problems.join(err)
 			if err == nil && process.Documents != "" {
 				named[process.Documents] = file.Name
@@ -106,9 +106,9 @@ func (p *Problems) join(err error) {
 	}
 }
 
-// isProcess reports whether a file's first YAML document is process settings.
-func isProcess(file File) bool {
+// isBootstrap reports whether a file's first YAML document is process settings.
+func isBootstrap(file File) bool {
 	var ignored Problems
 	roots := parseYAML(file.Name, file.Data, &ignored)
-	return len(roots) > 0 && resolve(roots[0]).Kind == yaml.MappingNode && !isDocument(roots[0]) && looksLikeProcess(roots[0])
+	return len(roots) > 0 && resolve(roots[0]).Kind == yaml.MappingNode && !isDocument(roots[0]) && looksLikeBootstrap(roots[0])
 }

@@ -16,7 +16,7 @@ const nameRule = "1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digi
 // Validate returns nil or a [federation.FieldErrors] with everything that is
 // wrong with the settings taken together. Bounds of single numbers are checked
 // when they are read. It looks at no file and no network.
-func (p *Process) Validate() error {
+func (p *Bootstrap) Validate() error {
 	var e fieldErrors
 	name := func(field, text string, required bool) {
 		if (text != "" || required) && !federation.ValidName(text) {
@@ -57,7 +57,7 @@ func (p *Process) Validate() error {
 
 const listenRule = "ip:port, localhost:port or :port"
 
-func (p *Process) validateAddresses(e *fieldErrors) {
+func (p *Bootstrap) validateAddresses(e *fieldErrors) {
 	taken := make(map[string]string)
 	type listener struct{ field, address string }
 	listeners := []listener{{"listen.address", p.Listen.Address}}

@@ -13,9 +13,9 @@ import (
 
 const minimal = "id: e1\nzone: az1\ndocuments: /etc/grayfed/documents\n"
 
-func settings(t *testing.T, text string) *config.Process {
+func settings(t *testing.T, text string) *config.Bootstrap {
 	t.Helper()
-	p, err := config.ParseProcess("/etc/grayfed/edge.yaml", []byte(text))
+	p, err := config.ParseBootstrap("/etc/grayfed/edge.yaml", []byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func settings(t *testing.T, text string) *config.Process {
 }
 
 func TestMinimalSettingsAreTheDefaults(t *testing.T) {
-	want := config.DefaultProcess()
+	want := config.DefaultBootstrap()
 	want.ID, want.Zone, want.Documents = "e1", "az1", "/etc/grayfed/documents"
 	want.Gossip.Advertise = want.Gossip.Bind
 	for _, cidr := range []string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7", "127.0.0.0/8", "::1/128"} {
@@ -37,20 +37,20 @@ func TestMinimalSettingsAreTheDefaults(t *testing.T) {
 }
 
 func TestEverySettingIsRead(t *testing.T) {
-	got, err := config.LoadProcess("testdata/accepted/edge.yaml")
+	got, err := config.LoadBootstrap("testdata/accepted/edge.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	got.File, got.Settings = "", nil
 	in := func(name string) string { return filepath.Join("testdata/accepted", name) }
-	want := &config.Process{
+	want := &config.Bootstrap{
 		ID: "edge-1", Cluster: "c1", Zone: "az1", Region: "east", DataDir: in("data"),
 		Listen: config.Listen{
 			Listener: config.Listener{
 				Name: "listen", Address: "0.0.0.0:8081", MaxConnections: 20_000, HTTP2: true, RedirectHTTPS: 8443,
 			},
-			Timeouts: config.ListenTimeouts{Head: 5 * time.Second, Body: 15 * time.Second, Idle: time.Minute, Write: 20 * time.Second},
-			Limits:   config.Limits{HeadBytes: 32768, Fields: 64},
+			Timeouts: config.ListenTimeouts{ReadHeader: 5 * time.Second, Body: 15 * time.Second, Idle: time.Minute, Write: 20 * time.Second},
+			Limits:   config.Limits{MaxHeaderBytes: 32768, MaxHeaders: 64},
 		},
 		Listeners: []config.Listener{
 			{
@@ -94,9 +94,9 @@ func TestEverySettingIsRead(t *testing.T) {
 		}},
 		Log: config.Log{Level: "warn", Format: "text", AccessQueue: 1024},
 		Health: config.Health{
-			Probe: config.Probe{Interval: 2 * time.Second, Timeout: time.Second, Failures: 2},
-			Ejection: config.Ejection{
-				ConnectFailures: 2, GatewayFailures: 4, WindowPercent: 20, WindowMinimum: 10,
+			Probe: config.Probe{Interval: 2 * time.Second, Timeout: time.Second, UnhealthyThreshold: 2},
+			OutlierDetection: config.OutlierDetection{
+				ConnectFailures: 2, GatewayFailures: 4, FailurePercentage: 20, RequestVolume: 10,
 			},
 			PanicThreshold: 30,
 		},
@@ -105,8 +105,8 @@ func TestEverySettingIsRead(t *testing.T) {
 		}},
 		Shutdown: config.Shutdown{Delay: 20 * time.Second, DrainTimeout: 10 * time.Second},
 		Failover: &config.Failover{
-			Role: "standby", Weight: 100, Heartbeat: 250 * time.Millisecond, Misses: 4,
-			Hold: 20 * time.Second, Steps: []int{20, 100}, StepEvery: 2 * time.Second,
+			Role: "standby", Weight: 100, CheckInterval: 250 * time.Millisecond, ConsecutiveChecks: 4,
+			Hold: 20 * time.Second, Steps: []int{20, 100}, StepInterval: 2 * time.Second,
 			Addresses: []netip.Addr{netip.MustParseAddr("203.0.113.5"), netip.MustParseAddr("2001:db8::5")}, Port: 443,
 		},
 		Consul: &config.Consul{
@@ -151,7 +151,7 @@ func TestOffLoopback(t *testing.T) {
 		{"gossip: { bind: '0.0.0.0:7946', key_file: k }", "an ip:port that other edges reach"},
 		{"gossip: { bind: '0.0.0.0:7946', advertise: '10.0.0.1:7946', key_file: k }", ""},
 	} {
-		_, err := config.ParseProcess("edge.yaml", []byte(minimal+c.text))
+		_, err := config.ParseBootstrap("edge.yaml", []byte(minimal+c.text))
 		switch {
 		case c.refused == "" && err != nil:
 			t.Errorf("%s is refused: %v", c.text, err)
@@ -163,7 +163,7 @@ func TestOffLoopback(t *testing.T) {
 
 func TestLoopbackMayRegisterOnlyUnderALoopbackAdmin(t *testing.T) {
 	loopback := netip.MustParseAddr("127.0.0.1")
-	allows := func(p *config.Process) bool {
+	allows := func(p *config.Bootstrap) bool {
 		for _, prefix := range p.Registration.AllowedCIDRs {
 			if prefix.Contains(loopback) {
 				return true
@@ -190,8 +190,8 @@ func TestFailoverDefaults(t *testing.T) {
 	}
 	p := settings(t, minimal+"failover: { addresses: [127.0.0.1] }\nconsul: {}\ndns: { address: '0.0.0.0:53', domain: example.com. }")
 	failover := &config.Failover{
-		Role: "primary", Weight: 50, Heartbeat: 500 * time.Millisecond, Misses: 3, Hold: 10 * time.Second,
-		Steps: []int{10, 25, 50, 100}, StepEvery: 5 * time.Second, Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")},
+		Role: "primary", Weight: 50, CheckInterval: 500 * time.Millisecond, ConsecutiveChecks: 3, Hold: 10 * time.Second,
+		Steps: []int{10, 25, 50, 100}, StepInterval: 5 * time.Second, Addresses: []netip.Addr{netip.MustParseAddr("127.0.0.1")},
 	}
 	if !reflect.DeepEqual(p.Failover, failover) {
 		t.Errorf("failover is %+v", p.Failover)

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Process is the settings of one edge process: edge.yaml. REFERENCE.md has the
+// Bootstrap is the settings of one edge process: edge.yaml. REFERENCE.md has the
 // meaning, range and default of every key, made from the decode methods of the
 // types below.
-type Process struct {
+type Bootstrap struct {
 	// File is edge.yaml, and Settings are all keys as they count; both are empty for
 	// settings made in code.
 	File     string
@@ -58,7 +58,7 @@ type Listen struct {
 
 // ListenTimeouts bound what a slow client can hold.
 type ListenTimeouts struct {
-	Head time.Duration
+	ReadHeader time.Duration
 	// Body bounds neither the length of a body nor the time for all of it, since
 	// each [Limits.MinBodyRate] bytes give a second back. After that the request gets
 	// 408. (nginx: 60 s between two reads, without a rate.)
@@ -70,8 +70,8 @@ type ListenTimeouts struct {
 // Limits bound a request's head, and how slowly its body may come. The length of bodies
 // has no limit.
 type Limits struct {
-	HeadBytes int // Envoy: 60 KiB
-	Fields    int // Envoy's default
+	MaxHeaderBytes int // Envoy: 60 KiB
+	MaxHeaders     int // Envoy's default
 	// MinBodyRate is in bytes a second, as in Kestrel (Apache: 500). It holds for what
 	// clients send when the edge waits for it.
 	MinBodyRate int
@@ -144,27 +144,27 @@ type Log struct {
 
 // Health is how endpoints are judged.
 type Health struct {
-	Probe          Probe
-	Ejection       Ejection
-	PanicThreshold int // Envoy: healthy_panic_threshold
+	Probe            Probe
+	OutlierDetection OutlierDetection
+	PanicThreshold   int // Envoy: healthy_panic_threshold
 }
 
 // Probe is the active check.
 type Probe struct {
-	Interval time.Duration
-	Timeout  time.Duration
-	Failures int // in a row until unhealthy
+	Interval           time.Duration
+	Timeout            time.Duration
+	UnhealthyThreshold int // in a row until unhealthy
 }
 
-// Ejection is the passive check. GatewayFailures and WindowPercent eject an endpoint
+// OutlierDetection is the passive check. GatewayFailures and WindowPercent eject an endpoint
 // only if the other endpoints for the same requests do better.
-type Ejection struct {
+type OutlierDetection struct {
 	ConnectFailures int // in a row
 	GatewayFailures int // in a row (502, 503, 504, resets)
-	// WindowPercent catches endpoints that fail now and then: the share of
+	// FailurePercentage catches endpoints that fail now and then: the share of
 	// failures in the last minute, judged from WindowMinimum requests on.
-	WindowPercent int
-	WindowMinimum int
+	FailurePercentage int
+	RequestVolume     int
 }
 
 // Upstream is the connections to endpoints.
@@ -189,20 +189,20 @@ type Shutdown struct {
 	DrainTimeout time.Duration
 }
 
-// DefaultProcess has every default; ID, Zone and Documents are left to set.
-func DefaultProcess() *Process {
+// DefaultBootstrap has every default; ID, Zone and Documents are left to set.
+func DefaultBootstrap() *Bootstrap {
 	listener := defaultListener()
 	listener.Name, listener.Address = mainListener, ":8081"
-	return &Process{
+	return &Bootstrap{
 		DataDir: "/var/lib/grayfed",
 		Reach:   ReachDirect,
 		Listen: Listen{
 			Listener: listener,
 			Timeouts: ListenTimeouts{
-				Head: 10 * time.Second, Body: 30 * time.Second,
+				ReadHeader: 10 * time.Second, Body: 30 * time.Second,
 				Idle: 75 * time.Second, Write: 30 * time.Second,
 			},
-			Limits: Limits{HeadBytes: 64 << 10, Fields: 100, MinBodyRate: 240},
+			Limits: Limits{MaxHeaderBytes: 64 << 10, MaxHeaders: 100, MinBodyRate: 240},
 		},
 		Admin: Admin{Address: "127.0.0.1:9081"},
 		Etcd: Etcd{
@@ -222,10 +222,10 @@ func DefaultProcess() *Process {
 		Registration: Registration{MaxInstancesPerService: 20_000, OrphanTTL: 24 * time.Hour},
 		Log:          Log{Level: "info", Format: "json", Access: true, AccessQueue: 8192},
 		Health: Health{
-			Probe: Probe{Interval: time.Second, Timeout: 2 * time.Second, Failures: 3},
-			Ejection: Ejection{
+			Probe: Probe{Interval: time.Second, Timeout: 2 * time.Second, UnhealthyThreshold: 3},
+			OutlierDetection: OutlierDetection{
 				ConnectFailures: 3, GatewayFailures: 5,
-				WindowPercent: 15, WindowMinimum: 50,
+				FailurePercentage: 15, RequestVolume: 50,
 			},
 			PanicThreshold: 50,
 		},
@@ -245,7 +245,7 @@ func privateRanges() []netip.Prefix {
 }
 
 // complete fills in the defaults that depend on other settings.
-func (p *Process) complete() {
+func (p *Bootstrap) complete() {
 	if p.Registration.AllowedCIDRs == nil {
 		p.Registration.AllowedCIDRs = privateRanges()
 		if addressOnLoopback(p.Admin.Address) {

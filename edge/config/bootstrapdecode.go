@@ -10,24 +10,26 @@ const (
 	maxList     = 1000 // entries of a list of addresses
 )
 
-// LoadProcess reads edge.yaml, fills in the defaults and validates the whole.
+// LoadBootstrap reads edge.yaml, fills in the defaults and validates the whole.
 // The error is a [Problems].
-func LoadProcess(path string) (*Process, error) {
+func LoadBootstrap(path string) (*Bootstrap, error) {
 	data, problem := readFile(path)
 	if problem != nil {
 		return nil, Problems{*problem}
 	}
-	return ParseProcess(path, data)
+	return ParseBootstrap(path, data)
 }
 
-// ParseProcess is [LoadProcess] for text that has been read already; file
+// ParseBootstrap is [LoadProcess] for text that has been read already; file
 // names it in problems, and its folder is what relative paths start from.
-func ParseProcess(file string, data []byte) (*Process, error) { return parseProcess(file, data, nil) }
+func ParseBootstrap(file string, data []byte) (*Bootstrap, error) {
+	return parseBootstrap(file, data, nil)
+}
 
-// parseProcess puts variables and files that are missing here into missing, if it is
+// parseBootstrap puts variables and files that are missing here into missing, if it is
 // not nil. While values are missing, the settings taken together are a matter of it too:
 // they may be valid where nothing is missing.
-func parseProcess(file string, data []byte, missing *Problems) (*Process, error) {
+func parseBootstrap(file string, data []byte, missing *Problems) (*Bootstrap, error) {
 	var problems Problems
 	roots := parseYAML(file, data, &problems)
 	switch {
@@ -49,7 +51,7 @@ func parseProcess(file string, data []byte, missing *Problems) (*Process, error)
 	d.expand(roots[0], "", missing)
 	unset := len(*missing) > before
 	d.visitor = d.record
-	p := DefaultProcess()
+	p := DefaultBootstrap()
 	if o, ok := d.object(roots[0], ""); ok {
 		p.decode(o)
 		p.File, p.Settings = file, d.settings
@@ -65,7 +67,7 @@ func parseProcess(file string, data []byte, missing *Problems) (*Process, error)
 	return p, nil
 }
 
-func (p *Process) decode(o *object) {
+func (p *Bootstrap) decode(o *object) {
 	o.require("id", nameRule)
 	o.text("id", &p.ID, "Names this edge in the federation; a second edge with the same id is refused.")
 	o.text("cluster", &p.Cluster, "Names the cluster that the edge runs in.")
@@ -114,7 +116,7 @@ func (p *Process) decode(o *object) {
 func (l *Listen) decode(o *object) {
 	l.Listener.decode(o)
 	o.below("timeouts", "How long a slow client is waited for, on all listeners.", func(o *object) {
-		o.duration("read_header", &l.Timeouts.Head, 10*millisecond, day,
+		o.duration("read_header", &l.Timeouts.ReadHeader, 10*millisecond, day,
 			"From the first byte of a request to the end of its head; also for the PROXY header and the TLS handshake before it.")
 		o.duration("body", &l.Timeouts.Body, 10*millisecond, day,
 			"How long the edge waits for a request's body in total before the response begins; each limits.min_body_rate bytes give a second back.")
@@ -123,8 +125,8 @@ func (l *Listen) decode(o *object) {
 		o.end()
 	})
 	o.below("limits", "How large a request's head may be and how slowly its body may arrive, on all listeners.", func(o *object) {
-		o.integer("max_header_bytes", &l.Limits.HeadBytes, 1024, 1<<20, "Most bytes of a request's first line and header fields together.")
-		o.integer("max_headers", &l.Limits.Fields, 8, 1000, "Most header fields of a request.")
+		o.integer("max_header_bytes", &l.Limits.MaxHeaderBytes, 1024, 1<<20, "Most bytes of a request's first line and header fields together.")
+		o.integer("max_headers", &l.Limits.MaxHeaders, 8, 1000, "Most header fields of a request.")
 		o.integer("min_body_rate", &l.Limits.MinBodyRate, 0, 1_000_000,
 			"Fewest bytes a second of a request's body that the edge waits for; 0 is no limit, and gRPC and tunnels have none.")
 		o.end("body_bytes")
@@ -204,16 +206,16 @@ func (h *Health) decode(o *object) {
 	o.below("probe", "Health checks that the edge sends to instances.", func(o *object) {
 		o.duration("interval", &h.Probe.Interval, 100*millisecond, 5*time.Minute, "Time between two checks of an instance.")
 		o.duration("timeout", &h.Probe.Timeout, 10*millisecond, time.Minute, "How long the answer to a check is waited for.")
-		o.integer("unhealthy_threshold", &h.Probe.Failures, 1, 100, "Consecutive failed checks that make an instance unhealthy.")
+		o.integer("unhealthy_threshold", &h.Probe.UnhealthyThreshold, 1, 100, "Consecutive failed checks that make an instance unhealthy.")
 		o.end()
 	})
 	o.below("outlier_detection", "When an endpoint gets no requests for a while because requests to it fail (outlier detection).", func(o *object) {
-		o.integer("consecutive_connect_failures", &h.Ejection.ConnectFailures, 1, 1000, "Consecutive failed connections that eject an endpoint.")
-		o.integer("consecutive_gateway_failures", &h.Ejection.GatewayFailures, 1, 1000,
+		o.integer("consecutive_connect_failures", &h.OutlierDetection.ConnectFailures, 1, 1000, "Consecutive failed connections that eject an endpoint.")
+		o.integer("consecutive_gateway_failures", &h.OutlierDetection.GatewayFailures, 1, 1000,
 			"Consecutive responses 502, 503, 504 or resets that eject an endpoint, if others do better with the same requests.")
-		o.integer("failure_percentage_threshold", &h.Ejection.WindowPercent, 1, 100,
+		o.integer("failure_percentage_threshold", &h.OutlierDetection.FailurePercentage, 1, 100,
 			"Percentage of failed requests in the last minute that ejects an endpoint, if others do better with the same requests.")
-		o.integer("failure_percentage_request_volume", &h.Ejection.WindowMinimum, 1, 1_000_000, "Requests in the last minute from which failure_percentage_threshold counts.")
+		o.integer("failure_percentage_request_volume", &h.OutlierDetection.RequestVolume, 1, 1_000_000, "Requests in the last minute from which failure_percentage_threshold counts.")
 		o.end()
 	})
 	o.integer("panic_threshold", &h.PanicThreshold, 0, 100,
