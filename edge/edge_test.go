@@ -47,11 +47,11 @@ func TestEdgeServesWhatIsRegistered(t *testing.T) {
 	if status, body, _ := e.get("/users/1", "no-such-tag"); status != http.StatusOK || body != "stable" {
 		t.Errorf("unknown tag: %d %s", status, body)
 	}
-	if _, _, decision := e.get("/users/1", "v2-beta"); !strings.Contains(decision, "rung=canary-here") {
+	if _, _, decision := e.get("/users/1", "v2-beta"); !strings.Contains(decision, "rung=canary-local") {
 		t.Errorf("decision %q", decision)
 	}
 	x, err := e.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1", Tag: "v2-beta"})
-	if err != nil || x.Endpoint == nil || x.Endpoint.ID != "canary" || x.Rung != "canary-here" {
+	if err != nil || x.Endpoint == nil || x.Endpoint.ID != "canary" || x.Rung != "canary-local" {
 		t.Errorf("explained as %s, %v", toJSON(x), err)
 	}
 	fed, err := e.api.Federation(t.Context())

@@ -96,7 +96,7 @@ func TestSpillThroughAnotherEdge(t *testing.T) {
 	}
 	through, response := ask(az1)
 	if decision := response.header.Get("x-gray-decision"); decision !=
-		"rung=canary-elsewhere; reason=in-release; release=v2-beta; zone=az2; instance=canary; through=az2-edge" {
+		"rung=canary-cross-zone; reason=in-release; release=v2-beta; zone=az2; instance=canary; through=az2-edge" {
 		t.Errorf("decision %q", decision)
 	}
 	if hop := response.header.Get("x-gray-hop"); hop != "" {
@@ -138,9 +138,9 @@ func TestSpillThroughAnotherEdge(t *testing.T) {
 	if got := az2.counted("grayfed_peer_requests_total"); toJSON(got) != `{"edge=\"az1-edge\",outcome=\"served\"":"1"}` {
 		t.Errorf("az2 counts %v", got)
 	}
-	az2.logs(t, id, `"client_address":"127.0.0.9"`, `"from_edge":"az1-edge"`, `"peer_address":"127.0.0.1:`, `"instance":"canary"`, `"rung":"canary-here"`,
+	az2.logs(t, id, `"client_address":"127.0.0.9"`, `"from_edge":"az1-edge"`, `"peer_address":"127.0.0.1:`, `"instance":"canary"`, `"rung":"canary-local"`,
 		`"service":"users"`, `"trace_id":"4bf92f3577b34da6a3ce929d0e0e4736"`)
-	az1.logs(t, id, `"client_address":"127.0.0.9"`, `"through_edge":"az2-edge"`, `"instance":"canary"`, `"zone":"az2"`, `"rung":"canary-elsewhere"`)
+	az1.logs(t, id, `"client_address":"127.0.0.9"`, `"through_edge":"az2-edge"`, `"instance":"canary"`, `"zone":"az2"`, `"rung":"canary-cross-zone"`)
 
 	x, err := az1.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1", Tag: "v2-beta"})
 	if err != nil || x.Endpoint == nil || x.Endpoint.Through != "az2-edge" || x.Steps[1].Through != "az2-edge" || !strings.Contains(x.Steps[1].Reason, "through edge az2-edge") {

@@ -45,7 +45,7 @@ func TestForgedHopFields(t *testing.T) {
 		if seen := toJSON(got); strings.Contains(strings.ToLower(seen), "hop") || got.Header.Get("X-Forwarded-For") != "127.0.0.9" || strings.Contains(seen, "10.9.8.7") {
 			t.Errorf("%s: the origin sees %s", name, seen)
 		}
-		if decision := response.header.Get("x-gray-decision"); !strings.Contains(decision, "rung=baseline-here; reason=untagged") {
+		if decision := response.header.Get("x-gray-decision"); !strings.Contains(decision, "rung=baseline-local; reason=untagged") {
 			t.Errorf("%s: decision %q", name, decision)
 		}
 	}

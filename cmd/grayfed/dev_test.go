@@ -256,8 +256,8 @@ func TestDevIsSteered(t *testing.T) {
 	has(to(0, "get", "config", "Route/api-v1-users"), "upstream user-service documents.yaml:")
 	refused(t, grayfed(t, "get", "config", "lisen", "--edge", d.admin[0]), 1, `no setting and no document "lisen"`)
 	explain := []string{"explain", "/api/v1/users/42", "--release-tag", "v2-beta"}
-	has(to(0, explain...), "goes to az1-v2-beta in az1", "rung canary-here", "reason in-release")
-	has(to(0, "explain", "/api/v1/users/42"), "goes to az1-v1 in az1", "rung baseline-here", "reason untagged")
+	has(to(0, explain...), "goes to az1-v2-beta in az1", "rung canary-local", "reason in-release")
+	has(to(0, "explain", "/api/v1/users/42"), "goes to az1-v1 in az1", "rung baseline-local", "reason untagged")
 	has(to(0, "explain", "/"), "is answered 404")
 
 	has(to(1, "drain", "user-service/az1-v2-beta"), "user-service/az1-v2-beta drains")
@@ -268,7 +268,7 @@ func TestDevIsSteered(t *testing.T) {
 		}
 		return err
 	})
-	has(to(0, explain...), "goes to az2-v2-beta in az2", "rung canary-elsewhere")
+	has(to(0, explain...), "goes to az2-v2-beta in az2", "rung canary-cross-zone")
 	has(to(0, "get", "instances", "user-service"), "az1-v2-beta draining")
 	refused(t, grayfed(t, "drain", "user-service/none", "--edge", d.admin[0]), 1, "user-service/none is not registered")
 	refused(t, grayfed(t, "get", "instances", "none", "--edge", d.admin[0]), 1, `no service "none"`, "user-service")

@@ -68,18 +68,18 @@ var theRoutes = api.Routes{Config: "878f63c87b3700886194d774e296796a", Routes: [
 
 var explanation = api.Explanation{
 	Outcome: api.OutcomeRouted, Route: "api-v1-users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta",
-	Rung: "canary-elsewhere", Zone: "az2", Reason: "in-release",
+	Rung: "canary-cross-zone", Zone: "az2", Reason: "in-release",
 	Path: "/api/v1/users/42", UpstreamPath: "/users/42", UpstreamHost: "users.internal",
-	Endpoint: &api.Candidate{ID: "az2-v2-beta", Zone: "az2", Address: "10.0.1.2:8080", Version: "v2-beta", Rung: "canary-elsewhere", Through: "edge-2"},
+	Endpoint: &api.Candidate{ID: "az2-v2-beta", Zone: "az2", Address: "10.0.1.2:8080", Version: "v2-beta", Rung: "canary-cross-zone", Through: "edge-2"},
 	Steps: []api.Step{
-		{Rung: "canary-here", Subset: "v2-beta", Zone: "az1", Registered: 2, Draining: 1, Unhealthy: 1, Reason: "1 drains, 1 is unhealthy"},
-		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az2", SharePercent: 66.6666, Registered: 2, Usable: 1, Full: 1, Through: "edge-2", Reason: "selected"},
-		{Rung: "canary-elsewhere", Subset: "v2-beta", Zone: "az3", SharePercent: 33.3333, Registered: 1, Demoted: true},
-		{Rung: "baseline-here", Subset: "baseline", Zone: "az1", Registered: 1, Usable: 1, Reason: "not reached"},
+		{Rung: "canary-local", Subset: "v2-beta", Zone: "az1", Registered: 2, Draining: 1, Unhealthy: 1, Reason: "1 drains, 1 is unhealthy"},
+		{Rung: "canary-cross-zone", Subset: "v2-beta", Zone: "az2", SharePercent: 66.6666, Registered: 2, Usable: 1, Full: 1, Through: "edge-2", Reason: "selected"},
+		{Rung: "canary-cross-zone", Subset: "v2-beta", Zone: "az3", SharePercent: 33.3333, Registered: 1, Demoted: true},
+		{Rung: "baseline-local", Subset: "baseline", Zone: "az1", Registered: 1, Usable: 1, Reason: "not reached"},
 	},
 	Next: []api.Candidate{
-		{ID: "az1-v1", Zone: "az1", Address: "10.0.0.1:8080", Version: "v1", Rung: "baseline-here"},
-		{ID: "odd", Zone: "az1", Address: "[fd00::7]:80", Rung: "baseline-here"},
+		{ID: "az1-v1", Zone: "az1", Address: "10.0.0.1:8080", Version: "v1", Rung: "baseline-local"},
+		{ID: "odd", Zone: "az1", Address: "[fd00::7]:80", Rung: "baseline-local"},
 	},
 	NearMisses: []api.NearMiss{
 		{Route: "acme", Needs: []string{"host shop.example.com (yours is api.example.com)", "header x-tenant: acme"}}, {Route: "website"},

@@ -115,7 +115,7 @@ func (c *call) end() {
 // subset is the label of the lane that the request took.
 func (c *call) subset() string {
 	switch c.at.rung {
-	case route.RungBaselineHere, route.RungBaselineElsewhere:
+	case route.RungBaselineLocal, route.RungBaselineCrossZone:
 		return route.Baseline
 	default:
 		if c.plan == nil {

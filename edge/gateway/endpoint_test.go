@@ -172,7 +172,7 @@ func TestNotUsable(t *testing.T) {
 	r.follow()
 	a := r.send(get)
 	a.expect(t, 200, "baseline")
-	if got := a.Header.Get("x-gray-decision"); !strings.HasPrefix(got, "rung=baseline-here; reason=no-canary-usable") {
+	if got := a.Header.Get("x-gray-decision"); !strings.HasPrefix(got, "rung=baseline-local; reason=no-canary-usable") {
 		t.Errorf("decision %q", got)
 	}
 	// Strict ends there.

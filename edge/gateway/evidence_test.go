@@ -70,10 +70,10 @@ func TestEvidence(t *testing.T) {
 	logged(3)
 
 	want := []map[string]any{
-		{"route": "users", "service": "users", "release": "v2-beta", "subset": "v2-beta", "zone": "az2", "rung": "canary-elsewhere",
+		{"route": "users", "service": "users", "release": "v2-beta", "subset": "v2-beta", "zone": "az2", "rung": "canary-cross-zone",
 			"reason": "in-release", "instance": "b", "status": 200.0, "retries": 1.0, "client_address": "192.0.2.1", "method": "GET",
 			"trace_id": "0af7651916cd43dd8448eb211c80319c", "response_bytes": 6.0, "path": "/users/1", "error": nil},
-		{"route": "users", "release": "", "subset": "baseline", "zone": "az1", "rung": "baseline-here", "reason": "unknown-tag",
+		{"route": "users", "release": "", "subset": "baseline", "zone": "az1", "rung": "baseline-local", "reason": "unknown-tag",
 			"instance": "c", "status": 503.0, "retries": 0.0, "error": nil},
 		{"route": "users", "subset": "none", "rung": "none", "reason": "malformed-tag", "instance": "", "status": 400.0},
 	}
@@ -90,8 +90,8 @@ func TestEvidence(t *testing.T) {
 	}
 	got := counters(t, reg)
 	for _, counted := range []string{
-		"grayfed_requests_total{code=2xx,route=users,rung=canary-elsewhere,subset=v2-beta} 1",
-		"grayfed_requests_total{code=5xx,route=users,rung=baseline-here,subset=baseline} 1",
+		"grayfed_requests_total{code=2xx,route=users,rung=canary-cross-zone,subset=v2-beta} 1",
+		"grayfed_requests_total{code=5xx,route=users,rung=baseline-local,subset=baseline} 1",
 		"grayfed_requests_total{code=4xx,route=users,rung=none,subset=none} 1",
 		"grayfed_request_retries_total{route=users,subset=v2-beta} 1",
 		"grayfed_attempts_repeated_total{why=unwritten} 1",

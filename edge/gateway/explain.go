@@ -254,7 +254,7 @@ func stepOf(group *route.Group, rung route.Rung, c *call) Step {
 		SharePercent: float64(group.Share) * 100 / 65536, Weight: group.Weight, Full: group.Full,
 		Draining: group.Draining, Weightless: group.Weightless, Unhealthy: len(group.Unhealthy), Lost: group.Lost,
 	}
-	if rung == route.RungBaselineHere || rung == route.RungBaselineElsewhere {
+	if rung == route.RungBaselineLocal || rung == route.RungBaselineCrossZone {
 		s.Subset = route.Baseline
 	}
 	s.Registered = s.Draining + s.Weightless + s.Unhealthy + len(group.Endpoints)
@@ -318,12 +318,12 @@ func (g *Gateway) complete(c *call, walked []Step) []Step {
 		subset          string
 		here, elsewhere route.Rung
 	}
-	lanes := []lane{{c.decision.Lane.Subset, route.RungBaselineHere, route.RungBaselineElsewhere}}
+	lanes := []lane{{c.decision.Lane.Subset, route.RungBaselineLocal, route.RungBaselineCrossZone}}
 	if c.decision.Canary {
-		lanes[0].here, lanes[0].elsewhere = route.RungCanaryHere, route.RungCanaryElsewhere
+		lanes[0].here, lanes[0].elsewhere = route.RungCanaryLocal, route.RungCanaryCrossZone
 	}
 	if f := c.decision.Fallback; f != nil {
-		lanes = append(lanes, lane{f.Subset, route.RungBaselineHere, route.RungBaselineElsewhere})
+		lanes = append(lanes, lane{f.Subset, route.RungBaselineLocal, route.RungBaselineCrossZone})
 	}
 	var steps []Step
 	for _, l := range lanes {

@@ -33,7 +33,7 @@ func (e *Explanation) write(out *strings.Builder) {
 		if s.Chosen {
 			mark = ">"
 		}
-		fmt.Fprintf(out, "%s %-18s %-9s %-4s %5.1f%% weight %d of %d: %s\n", mark, s.Rung, s.Subset, s.Zone, s.SharePercent, s.Weight, s.Full, s.Why)
+		fmt.Fprintf(out, "%s %-19s %-9s %-4s %5.1f%% weight %d of %d: %s\n", mark, s.Rung, s.Subset, s.Zone, s.SharePercent, s.Weight, s.Full, s.Why)
 	}
 	if e.Chosen != nil {
 		fmt.Fprintf(out, "  chosen %s on %s\n", e.Chosen.Instance.ID, e.Chosen.Rung)

@@ -16,7 +16,7 @@ func TestForward(t *testing.T) {
 	r.ask("GET", "/users/1").expect(t, 200, "stable")
 	a := r.ask("GET", "/users/1", tagged, explain)
 	a.expect(t, 200, "canary")
-	if got := a.Header.Get("x-gray-decision"); got != "rung=canary-here; reason=in-release; release=v2-beta; zone=az1; instance=v2-a" {
+	if got := a.Header.Get("x-gray-decision"); got != "rung=canary-local; reason=in-release; release=v2-beta; zone=az1; instance=v2-a" {
 		t.Errorf("decision %q", got)
 	}
 	if head := canary.last(); !strings.Contains(head, "\r\n"+tagged+"\r\n") {

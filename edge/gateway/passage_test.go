@@ -122,7 +122,7 @@ func TestOtherEdgeOfTheZone(t *testing.T) {
 	well.answers(unreachable)
 	a := r.ask("POST", "/", tagged, explain, "Content-Length: 0")
 	a.expect(t, 200, "stable")
-	if decision := a.Header.Get("x-gray-decision"); decision != "rung=baseline-here; reason=no-canary-usable; release=v2-beta; zone=az1; instance=stable" {
+	if decision := a.Header.Get("x-gray-decision"); decision != "rung=baseline-local; reason=no-canary-usable; release=v2-beta; zone=az1; instance=stable" {
 		t.Errorf("decision %q", decision)
 	}
 	if r.endpoint("canary").tracker.Ejected() {

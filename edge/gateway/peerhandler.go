@@ -262,9 +262,9 @@ func (g *Gateway) pickHere(c *call) (candidate, bool) {
 		return candidate{}, false
 	}
 	w := walk{plan: c.plan, decision: c.decision, rnd: g.opts.Rand(), hash: c.hash, hashed: c.hashed}
-	to := candidate{group: here, rung: route.RungBaselineHere}
+	to := candidate{group: here, rung: route.RungBaselineLocal}
 	if c.decision.Canary {
-		to.rung = route.RungCanaryHere
+		to.rung = route.RungCanaryLocal
 	}
 	for failed := len(c.tried); ; {
 		w.tried = c.tried

@@ -186,7 +186,7 @@ func TestTagModes(t *testing.T) {
 	r.as("192.0.2.1")
 	a := r.ask("GET", "/", tagged, explain)
 	a.expect(t, 200, "stable")
-	if got := a.Header.Get("x-gray-decision"); !strings.HasPrefix(got, "rung=baseline-here; reason=tag-not-trusted") {
+	if got := a.Header.Get("x-gray-decision"); !strings.HasPrefix(got, "rung=baseline-local; reason=tag-not-trusted") {
 		t.Errorf("decision %q", got)
 	}
 	if strings.Contains(stable.last(), "x-release-tag") {

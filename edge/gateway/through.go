@@ -229,7 +229,7 @@ func (c *call) hopValue(to candidate, tries int) string {
 
 // laneOf is the lane that a candidate was found in.
 func (c *call) laneOf(to candidate) *route.Lane {
-	if to.rung == route.RungBaselineHere || to.rung == route.RungBaselineElsewhere {
+	if to.rung == route.RungBaselineLocal || to.rung == route.RungBaselineCrossZone {
 		if c.decision.Fallback != nil {
 			return c.decision.Fallback
 		}

@@ -39,7 +39,7 @@ func (w *walk) next() (candidate, bool) {
 		if !ok {
 			break
 		}
-		if w.decision.Canary && (rung == route.RungBaselineHere || rung == route.RungBaselineElsewhere) && w.isBusy(w.decision.Lane) {
+		if w.decision.Canary && (rung == route.RungBaselineLocal || rung == route.RungBaselineCrossZone) && w.isBusy(w.decision.Lane) {
 			return candidate{}, false
 		}
 		if len(w.shut) > 0 && w.isShut(group, false) {

@@ -60,7 +60,7 @@ func TestZoneLost(t *testing.T) {
 		for _, got := range []<-chan answer{first, second} {
 			a := <-got
 			a.expect(t, 200, "moved")
-			if decision := a.Header.Get("x-gray-decision"); decision != "rung=canary-elsewhere; reason=in-release; release=v2-beta; zone=az3; instance=b" {
+			if decision := a.Header.Get("x-gray-decision"); decision != "rung=canary-cross-zone; reason=in-release; release=v2-beta; zone=az3; instance=b" {
 				t.Errorf("decision %q", decision)
 			}
 		}

@@ -87,7 +87,7 @@ func full() observe.Record {
 		},
 		Decision: observe.Decision{
 			Route: "users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az2",
-			Rung: "canary-elsewhere", Reason: "in-release",
+			Rung: "canary-cross-zone", Reason: "in-release",
 		},
 		LastAttempt: observe.LastAttempt{
 			Instance: "u-7", InstanceAddress: "10.0.0.7:8080", Through: "az2-edge", UpstreamDuration: 1750 * time.Nanosecond,
@@ -108,7 +108,7 @@ func TestLineHasWhatTheRecordHas(t *testing.T) {
 		`"id":"r-1","client_address":"192.0.2.1","peer_address":"[2001:db8::7]:4711",` +
 		`"method":"POST","scheme":"https","host":"shop.example","path":"/api/v1/users","proto":"HTTP/1.1","status":502,` +
 		`"route":"users","service":"user-service","release":"v2-beta","subset":"v2-beta","zone":"az2",` +
-		`"rung":"canary-elsewhere","reason":"in-release","instance":"u-7","instance_address":"10.0.0.7:8080","retries":1,` +
+		`"rung":"canary-cross-zone","reason":"in-release","instance":"u-7","instance_address":"10.0.0.7:8080","retries":1,` +
 		`"duration_ms":2.5,"upstream_duration_ms":0.001,"request_bytes":12,"response_bytes":345,"user_agent":"curl/8",` +
 		`"through_edge":"az2-edge","from_edge":"az3-edge","grpc_status":"14","trace_id":"4bf92f35","error":"receive: reset","phase":"receive","fault":"upstream"}`,
 		`{"time":"2026-03-01T11:00:00.0000015Z","level":"INFO","msg":"request",` +

@@ -18,7 +18,7 @@ func benchRecord() Record {
 		},
 		Decision: Decision{
 			Route: "api-v1-users", Service: "user-service", Release: "v2-beta", Subset: "v2-beta", Zone: "az1",
-			Rung: "canary-here", Reason: "in-release",
+			Rung: "canary-local", Reason: "in-release",
 		},
 		LastAttempt: LastAttempt{
 			Instance: "user-service-az1-v2", InstanceAddress: "10.0.0.7:8080", UpstreamDuration: 987 * time.Microsecond,

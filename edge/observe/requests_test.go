@@ -13,7 +13,7 @@ import (
 	"github.com/grayfed/grayfed/edge/observe"
 )
 
-var rungs = []string{"none", "canary-here", "baseline-here"}
+var rungs = []string{"none", "canary-local", "baseline-local"}
 
 func newRequests(t testing.TB) (*observe.Requests, *prometheus.Registry) {
 	t.Helper()
@@ -42,9 +42,9 @@ func TestRequestsAreCountedByRouteSubsetRungAndClass(t *testing.T) {
 		// 400 us and 500 us: a bound belongs to its own bucket.
 		`grayfed_request_duration_seconds{route="users",subset="v2-beta"} count 5 sum 20.0009 2 4 4 4 4 4 4 4 4 4 4 4 4 4 4`,
 		`grayfed_request_retries_total{route="users",subset="v2-beta"} 2`,
-		`grayfed_requests_total{code="1xx",route="users",rung="baseline-here",subset="baseline"} 1`,
-		`grayfed_requests_total{code="2xx",route="users",rung="canary-here",subset="v2-beta"} 2`,
-		`grayfed_requests_total{code="5xx",route="users",rung="canary-here",subset="v2-beta"} 1`,
+		`grayfed_requests_total{code="1xx",route="users",rung="baseline-local",subset="baseline"} 1`,
+		`grayfed_requests_total{code="2xx",route="users",rung="canary-local",subset="v2-beta"} 2`,
+		`grayfed_requests_total{code="5xx",route="users",rung="canary-local",subset="v2-beta"} 1`,
 		`grayfed_requests_total{code="none",route="users",rung="none",subset="v2-beta"} 2`,
 	}
 	if got := gather(t, reg); !slices.Equal(got, want) {

@@ -9,17 +9,17 @@ type Rung uint8
 // request that got no endpoint ended on none.
 const (
 	RungNone Rung = iota
-	RungCanaryHere
-	RungCanaryElsewhere
-	RungBaselineHere
-	RungBaselineElsewhere
+	RungCanaryLocal
+	RungCanaryCrossZone
+	RungBaselineLocal
+	RungBaselineCrossZone
 	// RungPanic opens unhealthy endpoints; see [Panic].
 	RungPanic
 	// RungCount is how many values a Rung has.
 	RungCount = iota
 )
 
-var rungNames = [RungCount]string{"none", "canary-here", "canary-elsewhere", "baseline-here", "baseline-elsewhere", "panic"}
+var rungNames = [RungCount]string{"none", "canary-local", "canary-cross-zone", "baseline-local", "baseline-cross-zone", "panic"}
 
 // String is the name in logs, metrics and the API.
 func (r Rung) String() string {
@@ -151,7 +151,7 @@ func (d *Decision) ReasonAt(rung Rung) Reason {
 	switch rung {
 	case RungPanic:
 		return ReasonPanic
-	case RungBaselineHere, RungBaselineElsewhere:
+	case RungBaselineLocal, RungBaselineCrossZone:
 		if d.Canary {
 			return ReasonNoCanaryUsable
 		}
@@ -163,7 +163,7 @@ func (d *Decision) ReasonAt(rung Rung) Reason {
 			return ReasonNoInstance
 		}
 		return ReasonNoBaselineUsable
-	case RungCanaryHere, RungCanaryElsewhere:
+	case RungCanaryLocal, RungCanaryCrossZone:
 	}
 	return d.Reason
 }
@@ -260,13 +260,13 @@ func (l *Ladder) rung(g *Group) Rung {
 	case l.panicking:
 		return RungPanic
 	case l.canary && g.Here:
-		return RungCanaryHere
+		return RungCanaryLocal
 	case l.canary:
-		return RungCanaryElsewhere
+		return RungCanaryCrossZone
 	case g.Here:
-		return RungBaselineHere
+		return RungBaselineLocal
 	}
-	return RungBaselineElsewhere
+	return RungBaselineCrossZone
 }
 
 // Panic reports whether so few of the instances that this observer sees are

@@ -232,10 +232,10 @@ func TestLadderWalksEachGroupOnce(t *testing.T) {
 				if !ok || g != wanted {
 					t.Fatalf("tag %q avoiding %q: step %d is %v, want zone %s", tag, avoid, i, g, wanted.Zone)
 				}
-				if canary := rung == route.RungCanaryHere || rung == route.RungCanaryElsewhere; canary != (d.Canary && i < canaries) {
+				if canary := rung == route.RungCanaryLocal || rung == route.RungCanaryCrossZone; canary != (d.Canary && i < canaries) {
 					t.Errorf("tag %q: step %d is on rung %s", tag, i, rung)
 				}
-				if here := rung == route.RungCanaryHere || rung == route.RungBaselineHere; here != (g.Zone == "az3") {
+				if here := rung == route.RungCanaryLocal || rung == route.RungBaselineLocal; here != (g.Zone == "az3") {
 					t.Errorf("tag %q: zone %s is on rung %s", tag, g.Zone, rung)
 				}
 			}
@@ -312,7 +312,7 @@ func TestUsableCanaryComesFirst(t *testing.T) {
 			d := plan.Decide(route.Ask{Tag: r.Name, TagCounts: true})
 			ladder := d.LadderAvoiding(rng.Uint32(), fmt.Sprintf("az%d", rng.IntN(12)))
 			picked, took := firstUsable(&ladder)
-			switch baseline := took >= route.RungBaselineHere; {
+			switch baseline := took >= route.RungBaselineLocal; {
 			case usable && (picked == nil || baseline):
 				t.Errorf("release %s has a usable canary, but the request ends on rung %s", r.Name, took)
 			case picked != nil && !baseline && !selector.Matches(picked.Instance):

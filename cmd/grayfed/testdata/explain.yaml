@@ -6,7 +6,7 @@ path: /api/v1/users/42
 upstream_path: /users/42
 upstream_host: users.internal
 subset: v2-beta
-rung: canary-elsewhere
+rung: canary-cross-zone
 zone: az2
 reason: in-release
 endpoint:
@@ -14,10 +14,10 @@ endpoint:
   zone: az2
   address: 10.0.1.2:8080
   version: v2-beta
-  rung: canary-elsewhere
+  rung: canary-cross-zone
   through: edge-2
 steps:
-  - rung: canary-here
+  - rung: canary-local
     subset: v2-beta
     zone: az1
     share_percent: 0
@@ -28,7 +28,7 @@ steps:
     full: 0
     demoted: false
     reason: 1 drains, 1 is unhealthy
-  - rung: canary-elsewhere
+  - rung: canary-cross-zone
     subset: v2-beta
     zone: az2
     share_percent: 66.6666
@@ -40,7 +40,7 @@ steps:
     through: edge-2
     demoted: false
     reason: selected
-  - rung: canary-elsewhere
+  - rung: canary-cross-zone
     subset: v2-beta
     zone: az3
     share_percent: 33.3333
@@ -51,7 +51,7 @@ steps:
     full: 0
     demoted: true
     reason: ""
-  - rung: baseline-here
+  - rung: baseline-local
     subset: baseline
     zone: az1
     share_percent: 0
@@ -67,11 +67,11 @@ next:
     zone: az1
     address: 10.0.0.1:8080
     version: v1
-    rung: baseline-here
+    rung: baseline-local
   - id: odd
     zone: az1
     address: '[fd00::7]:80'
-    rung: baseline-here
+    rung: baseline-local
 near_misses:
   - route: acme
     needs:
