@@ -94,7 +94,7 @@ func TestEvidence(t *testing.T) {
 		"grayfed_requests_total{code=5xx,route=users,rung=baseline-local,subset=baseline} 1",
 		"grayfed_requests_total{code=4xx,route=users,rung=none,subset=none} 1",
 		"grayfed_request_retries_total{route=users,subset=v2-beta} 1",
-		"grayfed_attempts_repeated_total{why=unwritten} 1",
+		"grayfed_retry_reasons_total{reason=unwritten} 1",
 	} {
 		if !slices.Contains(got, counted) {
 			t.Errorf("%s is not among %q", counted, got)

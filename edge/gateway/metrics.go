@@ -51,9 +51,9 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	all := []prometheus.Collector{m.noBudget, m.demotions, m.moves, m.drained, m.breakers, m.queued, m.hops, m.received}
 	for kind := repeatUnwritten; kind < repeatCount; kind++ {
 		m.repeats[kind] = prometheus.NewCounter(prometheus.CounterOpts{
-			Name:        "grayfed_attempts_repeated_total",
+			Name:        "grayfed_retry_reasons_total",
 			Help:        "Attempts that were followed by another one, by why they could be.",
-			ConstLabels: prometheus.Labels{"why": repeatNames[kind]},
+			ConstLabels: prometheus.Labels{"reason": repeatNames[kind]},
 		})
 		all = append(all, m.repeats[kind])
 	}
