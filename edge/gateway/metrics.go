@@ -22,7 +22,7 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		noBudget: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "grayfed_retries_refused_total", Help: "Retries that the retry budget of the service refused.",
+			Name: "grayfed_retry_budget_exhausted_total", Help: "Retries that the retry budget of the service refused.",
 		}),
 		demotions: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "grayfed_zone_demotions_total", Help: "Zones demoted: their edges dead and an endpoint failing.",
