@@ -32,7 +32,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		}),
 	}
 	m.drained = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "grayfed_exchanges_drained_total", Help: "Tunnels and streams that were ended because their endpoint drained or was gone.",
+		Name: "grayfed_streams_drain_timeout_total", Help: "Tunnels and streams that were ended because their endpoint drained or was gone.",
 	})
 	m.breakers = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "grayfed_breaker_changes_total", Help: "Changes of circuit breakers, by service and the state changed to.",
