@@ -63,7 +63,7 @@ func TestBreakerOpensAndCloses(t *testing.T) {
 	if e.Chosen == nil || e.Chosen.Instance.ID != "b" || e.Steps[0].BreakerOpen != 1 || !strings.Contains(e.Steps[0].Why, "1 breaker open") {
 		t.Errorf("explained: %+v", e)
 	}
-	if got := counters(t, reg); !slices.Contains(got, "grayfed_breaker_changes_total{service=users,to=open} 1") {
+	if got := counters(t, reg); !slices.Contains(got, "grayfed_breaker_transitions_total{service=users,state=open} 1") {
 		t.Errorf("counted %v", got)
 	}
 	// A breaker that stays as it is configured keeps its state.

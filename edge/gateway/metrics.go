@@ -35,8 +35,8 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		Name: "grayfed_streams_drain_timeout_total", Help: "Tunnels and streams that were ended because their endpoint drained or was gone.",
 	})
 	m.breakers = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "grayfed_breaker_changes_total", Help: "Changes of circuit breakers, by service and the state changed to.",
-	}, []string{"service", "to"})
+		Name: "grayfed_breaker_transitions_total", Help: "Changes of circuit breakers, by service and the state changed to.",
+	}, []string{"service", "state"})
 	m.queued = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "grayfed_requests_queued_total", Help: "Requests that had to wait for a place, by service and outcome: served, full or timeout.",
 	}, []string{"service", "outcome"})
