@@ -13,10 +13,10 @@ import (
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter/redirect"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/edge/listen"
-	"github.com/grayfed/grayfed/edge/redirect"
 )
 
 // data is where clients connect: the listeners, and the codecs that they share.

@@ -3,7 +3,7 @@ package edge
 import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 )
 
 // showRewrite puts what a route changes on the way into the API's words.

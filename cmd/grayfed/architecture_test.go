@@ -32,24 +32,24 @@ var mayImport = map[string][]string{
 	"edge/http1":             {"federation/guard", "edge/exchange", "edge/socket", "edge/tunnel"},
 	"edge/http2":             {"federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "golang.org/x/net/http2"},
 	"edge/certs":             {"edge/exchange", "federation"},
-	"edge/redirect":          {"edge/exchange"},
+	"edge/filter/redirect":   {"edge/exchange"},
 	"edge/listen":            {"federation/clients", "federation/guard", "edge/exchange", "edge/socket"},
-	"edge/gateway":           {"federation/guard", "edge/exchange", "federation", "edge/route", "edge/rewrite", "edge/balance", "edge/health", "edge/ratelimit", "edge/breaker", "edge/admission", "edge/observe"},
+	"edge/gateway":           {"federation/guard", "edge/exchange", "federation", "edge/route", "edge/filter/rewrite", "edge/balance", "edge/health", "edge/filter/ratelimit", "edge/breaker", "edge/admission", "edge/observe"},
 	"edge/route":             {"federation"},
 	// What is rewritten is brought into the one normal form of paths again.
-	"edge/rewrite":   {"federation", "edge/route"},
-	"edge/balance":   {"federation"},
-	"edge/health":    {"federation", "federation/guard"},
-	"edge/ratelimit": {"edge/exchange", "federation"},
-	"edge/breaker":   {"edge/exchange", "federation", "github.com/sony/gobreaker/v2"},
-	"edge/admission": {"federation"},
-	"edge/observe":   {"edge/exchange", "federation"},
-	"edge/config":    {"federation", "edge/route", "edge/rewrite", "edge/balance", "edge/ratelimit", "edge/breaker", "edge/admission", "go.yaml.in/yaml/v3"},
-	"edge/api":       {"federation"},
+	"edge/filter/rewrite":   {"federation", "edge/route"},
+	"edge/balance":          {"federation"},
+	"edge/health":           {"federation", "federation/guard"},
+	"edge/filter/ratelimit": {"edge/exchange", "federation"},
+	"edge/breaker":          {"edge/exchange", "federation", "github.com/sony/gobreaker/v2"},
+	"edge/admission":        {"federation"},
+	"edge/observe":          {"edge/exchange", "federation"},
+	"edge/config":           {"federation", "edge/route", "edge/filter/rewrite", "edge/balance", "edge/filter/ratelimit", "edge/breaker", "edge/admission", "go.yaml.in/yaml/v3"},
+	"edge/api":              {"federation"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
 	"edge/admin":          {"edge/api", "edge/exchange", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
-	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "failover", "failover/*"},
+	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "github.com/hashicorp/consul/api"},
 	"failover/dnsserver":  {"failover", "federation", "federation/clients", "federation/guard", "github.com/miekg/dns", "golang.org/x/net/ipv4", "golang.org/x/net/ipv6"},
@@ -77,7 +77,7 @@ var mayImport = map[string][]string{
 }
 
 // pure packages decide; they measure and trace nothing.
-var pure = []string{"federation", "federation/clients", "federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "edge/http1", "edge/http2", "edge/route", "edge/rewrite", "edge/balance", "failover"}
+var pure = []string{"federation", "federation/clients", "federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "edge/http1", "edge/http2", "edge/route", "edge/filter/rewrite", "edge/balance", "failover"}
 
 // everywhere else, evidence is free.
 var evidence = []string{"github.com/prometheus/client_golang", "go.opentelemetry.io/otel"}

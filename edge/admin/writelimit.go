@@ -19,7 +19,7 @@ const (
 )
 
 // writeLimits bound what the tokens for single services write to etcd, or one of them could fill
-// it by changing the same instances again and again. edge/ratelimit does not fit: it counts all
+// it by changing the same instances again and again. edge/filter/ratelimit does not fit: it counts all
 // requests alike.
 type writeLimits struct {
 	burst int

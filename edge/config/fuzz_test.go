@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )

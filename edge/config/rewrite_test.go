@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 )
 
 func TestRewritesAreRead(t *testing.T) {

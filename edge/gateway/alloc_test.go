@@ -9,8 +9,8 @@ import (
 	"github.com/grayfed/grayfed/edge/admission"
 	"github.com/grayfed/grayfed/edge/breaker"
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/ratelimit"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/ratelimit"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 )
 
 func TestForwarded(t *testing.T) {

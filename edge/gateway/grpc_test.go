@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/grayfed/grayfed/edge/filter/ratelimit"
 	"github.com/grayfed/grayfed/edge/observe"
-	"github.com/grayfed/grayfed/edge/ratelimit"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )

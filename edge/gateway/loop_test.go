@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/federation"
 )
 

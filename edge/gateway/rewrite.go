@@ -2,7 +2,7 @@ package gateway
 
 import (
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 )
 
 // maxRewriteText is how much memory for rewritten text an idle exchange may

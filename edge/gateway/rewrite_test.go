@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/federation"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/rewrite"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
 )
 
 // upload is a request's body that comes while it is sent on, or whose trailer

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grayfed/grayfed/edge/ratelimit"
+	"github.com/grayfed/grayfed/edge/filter/ratelimit"
 )
 
 var start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
