@@ -62,7 +62,7 @@ func (e explainer) answer(x gateway.Explanation) api.Explanation {
 			Registered: s.Registered, Usable: s.Usable, Draining: s.Draining,
 			// What requests have ejected a moment ago is unhealthy to people.
 			Unhealthy: s.Unhealthy + s.Ejected, Full: s.NotAdmitting + s.BreakerOpen, Unreachable: s.Unreachable,
-			Through: s.Through, Demoted: s.Lost, Reason: s.Why + e.example(s.Example),
+			Through: s.Through, Demoted: s.Demoted, Reason: s.Why + e.example(s.Example),
 		})
 	}
 	for _, next := range x.Next {

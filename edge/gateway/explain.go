@@ -100,8 +100,8 @@ type Step struct {
 	// Through is the edge that requests would go through; empty: directly, or
 	// not at all.
 	Through string
-	// Lost: its edges are dead and an endpoint failed.
-	Lost bool
+	// Demoted: its edges are dead and an endpoint failed.
+	Demoted bool
 	// Chosen: the request goes here. Why says in words why, or why not.
 	Chosen bool
 	Why    string
@@ -252,7 +252,7 @@ func stepOf(group *route.Group, rung route.Rung, c *call) Step {
 	s := Step{
 		Rung: rung.String(), Subset: c.decision.Lane.Subset, Zone: group.Zone, Region: group.Region,
 		SharePercent: float64(group.Share) * 100 / 65536, Weight: group.Weight, Full: group.Full,
-		Draining: group.Draining, Weightless: group.Weightless, Unhealthy: len(group.Unhealthy), Lost: group.Lost,
+		Draining: group.Draining, Weightless: group.Weightless, Unhealthy: len(group.Unhealthy), Demoted: group.Demoted,
 	}
 	if rung == route.RungBaselineLocal || rung == route.RungBaselineCrossZone {
 		s.Subset = route.Baseline
@@ -305,7 +305,7 @@ func (s *Step) count() string {
 	if s.Through != "" {
 		parts = append(parts, "through edge "+s.Through)
 	}
-	if s.Lost {
+	if s.Demoted {
 		parts = append(parts, "zone lost")
 	}
 	return strings.Join(parts, ", ")

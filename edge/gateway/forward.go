@@ -249,7 +249,7 @@ func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
 // request may be sent elsewhere while it waits for the candidate's response.
 func (c *call) moveable(to candidate) bool {
 	c.upload.whole = c.complete()
-	return c.upload.whole && idempotent(c.x.Request.Method) && !to.group.Lost && to.rung != route.RungPanic && !c.stays
+	return c.upload.whole && idempotent(c.x.Request.Method) && !to.group.Demoted && to.rung != route.RungPanic && !c.stays
 }
 
 // settle takes back the cancellation of a request that was moved. Another cause

@@ -78,7 +78,7 @@ func (g *Gateway) plan(s *service) {
 		Name:      s.name,
 		Releases:  g.config.Releases,
 		Topology:  &g.opts.Topology,
-		Lost:      g.lostZones(),
+		Demoted:   g.lostZones(),
 		HighWater: &s.highWater,
 		Now:       g.opts.Now(),
 	}

@@ -122,7 +122,7 @@ type ladderCase struct {
 func newLadderCase(t *testing.T) *ladderCase {
 	return &ladderCase{t: t, in: route.PlanInput{
 		Name: "users", View: &federation.ServiceView{Name: "users"},
-		Topology: &route.Topology{}, Lost: make(map[string]bool),
+		Topology: &route.Topology{}, Demoted: make(map[string]bool),
 		HighWater: &route.HighWater{}, Now: time.Unix(1000, 0),
 	}}
 }
@@ -159,7 +159,7 @@ func (c *ladderCase) do(words []string) string {
 		}
 		c.in.Now = c.in.Now.Add(d)
 	case "lost":
-		c.in.Lost[args[0]] = true
+		c.in.Demoted[args[0]] = true
 	case "seen":
 		c.otherwell, c.otherwise = c.number(args[0]), c.number(args[1])
 	case "panic":

@@ -20,7 +20,7 @@ func randomInput(rng *rand.Rand) route.PlanInput {
 	in := route.PlanInput{
 		Name: "users", View: &federation.ServiceView{Name: "users"},
 		Topology: &route.Topology{Zone: "az3", Region: "region0", ZoneOrder: []string{"az7", "az5", "az9"}},
-		Lost:     map[string]bool{fmt.Sprintf("az%d", rng.IntN(12)): rng.IntN(3) == 0},
+		Demoted:  map[string]bool{fmt.Sprintf("az%d", rng.IntN(12)): rng.IntN(3) == 0},
 		Now:      time.Unix(1000, 0),
 	}
 	for i := range rng.IntN(40) {
@@ -179,10 +179,10 @@ func priorityLoad(in route.PlanInput, lane *route.Lane, baseline bool) (load []f
 	health := make([]float64, len(lane.Groups))
 	others := false
 	for _, g := range lane.Groups {
-		others = others || !g.Lost && len(g.Endpoints) > 0
+		others = others || !g.Demoted && len(g.Endpoints) > 0
 	}
 	for i, g := range lane.Groups {
-		if g.Lost && others {
+		if g.Demoted && others {
 			continue
 		}
 		weight, full := 0.0, float64(g.Full)

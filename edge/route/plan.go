@@ -25,7 +25,7 @@ type Group struct {
 	Zone, Region string
 	Here         bool // this edge's zone
 	Near         bool // in this edge's region, and not lost
-	Lost         bool // demoted: its edges are dead and an endpoint of it failed
+	Demoted      bool // demoted: its edges are dead and an endpoint of it failed
 	// Endpoints are the eligible ones with a weight, by id. Whether one is
 	// usable now, its Runtime says.
 	Endpoints []*federation.Endpoint
@@ -134,7 +134,7 @@ type PlanInput struct {
 	// unknown.
 	Releases []*federation.Release
 	Topology *Topology
-	Lost     map[string]bool // demoted zones
+	Demoted  map[string]bool // demoted zones
 	// HighWater is this service's, fed and read here; nil: full capacity is the
 	// weight registered now, without what drains.
 	HighWater *HighWater

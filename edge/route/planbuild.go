@@ -125,8 +125,8 @@ func (b *planBuilder) group(l *laneDraft, e *federation.Endpoint) int32 {
 		l.groups[zone] = int32(len(b.drafts))
 		b.drafts = append(b.drafts, groupDraft{Group: Group{
 			Zone: e.Zone, Region: b.regions[zone],
-			Here: e.Zone == b.in.Topology.Zone, Lost: b.in.Lost[e.Zone],
-			Near: b.regions[zone] == b.in.Topology.Region && !b.in.Lost[e.Zone],
+			Here: e.Zone == b.in.Topology.Zone, Demoted: b.in.Demoted[e.Zone],
+			Near: b.regions[zone] == b.in.Topology.Region && !b.in.Demoted[e.Zone],
 		}})
 	}
 	return l.groups[zone]
@@ -218,7 +218,7 @@ func (b *planBuilder) lane(l *laneDraft) *Lane {
 	drafts := b.groups(l)
 	slices.SortFunc(drafts, func(x, y *groupDraft) int {
 		return cmp.Or(
-			boolCompare(x.Lost, y.Lost),
+			boolCompare(x.Demoted, y.Demoted),
 			-boolCompare(x.Here, y.Here),
 			-boolCompare(x.Region == b.in.Topology.Region, y.Region == b.in.Topology.Region),
 			cmp.Compare(b.rank(x.Zone), b.rank(y.Zone)),

@@ -26,11 +26,11 @@ const (
 func shares(groups []*groupDraft) []uint32 {
 	// A lost zone is asked only where nothing else is left: what it still has
 	// of endpoints is what nobody has tried yet.
-	leave := slices.ContainsFunc(groups, func(g *groupDraft) bool { return !g.Lost && len(g.Endpoints) > 0 })
+	leave := slices.ContainsFunc(groups, func(g *groupDraft) bool { return !g.Demoted && len(g.Endpoints) > 0 })
 	health := make([]int64, len(groups))
 	total := int64(0)
 	for i, g := range groups {
-		if g.Lost && leave {
+		if g.Demoted && leave {
 			continue
 		}
 		health[i] = g.health()
