@@ -134,7 +134,7 @@ func (g *Gateway) Explain(q Query) Explanation {
 		return e
 	}
 	c.plan = c.route.service.current.Load()
-	c.decision = c.plan.Decide(route.Ask{Tag: c.tag, TagCounts: c.counts})
+	c.decision = c.plan.Decide(route.RequestTag{Value: c.tag, Accepted: c.counts})
 	c.takeHash()
 	e.Release, e.Panicking = c.decision.Release, c.plan.panicking
 	refused = g.explainLadder(c, &e)

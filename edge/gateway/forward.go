@@ -60,7 +60,7 @@ func (g *Gateway) forward(c *call) *refusal {
 	s := c.route.service
 	s.budget.request()
 	c.plan = s.current.Load()
-	c.decision = c.plan.Decide(route.Ask{Tag: c.tag, TagCounts: c.counts})
+	c.decision = c.plan.Decide(route.RequestTag{Value: c.tag, Accepted: c.counts})
 	if waited {
 		c.reload(g)
 	}
@@ -382,7 +382,7 @@ func (c *call) reload(g *Gateway) {
 	plan := s.current.Load()
 	decision, known := plan.Named(c.ask.release)
 	if c.from == "" {
-		decision, known = plan.Decide(route.Ask{Tag: c.tag, TagCounts: c.counts}), true
+		decision, known = plan.Decide(route.RequestTag{Value: c.tag, Accepted: c.counts}), true
 	}
 	if known {
 		c.plan, c.decision = plan, decision

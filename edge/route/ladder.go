@@ -80,13 +80,13 @@ func (r Reason) String() string {
 // ValidTag reports whether a tag is well formed: it could name a release.
 func ValidTag(tag string) bool { return federation.ValidName(tag) }
 
-// Ask is what of a request its lane depends on.
-type Ask struct {
-	// Tag is the release tag, well formed; "" when the request has none. It
+// RequestTag is what of a request its lane depends on.
+type RequestTag struct {
+	// Value is the release tag, well formed; "" when the request has none. It
 	// is not kept.
-	Tag string
-	// TagCounts: the route's tag mode admits this request's tag.
-	TagCounts bool
+	Value string
+	// Accepted: the route's tag mode admits this request's tag.
+	Accepted bool
 }
 
 // Decision is the lane, or the lanes, of one request.
@@ -105,20 +105,20 @@ type Decision struct {
 }
 
 // Decide finds the lane of a request. It does not allocate.
-func (p *Plan) Decide(a Ask) Decision {
+func (p *Plan) Decide(a RequestTag) Decision {
 	d := Decision{Lane: p.baseline, Reason: ReasonUntagged}
-	if a.Tag == "" {
+	if a.Value == "" {
 		return d
 	}
-	c, covered := p.covered[a.Tag]
+	c, covered := p.covered[a.Value]
 	switch {
-	case !covered && !p.known(a.Tag):
+	case !covered && !p.known(a.Value):
 		d.Reason = ReasonUnknownTag
 	case !covered:
 		d.Reason = ReasonNotInRelease
 	case c.release.Paused:
 		d.Reason = ReasonReleasePaused
-	case !a.TagCounts:
+	case !a.Accepted:
 		d.Reason = ReasonTagNotTrusted
 	default:
 		d = Decision{Lane: c.lane, Reason: ReasonInRelease, Canary: true, Release: c.release.Name}

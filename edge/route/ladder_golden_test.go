@@ -250,12 +250,12 @@ func (c *ladderCase) instance(args []string) *federation.Endpoint {
 
 // ask decides one request and writes the decision down.
 func (c *ladderCase) ask(args []string) string {
-	ask, point, avoiding := route.Ask{TagCounts: true}, 0, ""
+	ask, point, avoiding := route.RequestTag{Accepted: true}, 0, ""
 	var tried []string
 	for _, arg := range args {
 		switch name, value, _ := strings.Cut(arg, "="); name {
 		case "untrusted":
-			ask.TagCounts = false
+			ask.Accepted = false
 		case "point":
 			point = c.number(value)
 		case "tried":
@@ -263,7 +263,7 @@ func (c *ladderCase) ask(args []string) string {
 		case "avoiding":
 			avoiding = value
 		default:
-			ask.Tag = arg
+			ask.Value = arg
 		}
 	}
 	d := route.NewPlan(c.in).Decide(ask)

@@ -219,7 +219,7 @@ func TestLadderWalksEachGroupOnce(t *testing.T) {
 	forWorlds(t, func(t *testing.T, rng *rand.Rand, in route.PlanInput) {
 		plan := route.NewPlan(in)
 		for _, tag := range []string{"", "r0", "r1", "r2", "r3", "unknown"} {
-			d := plan.Decide(route.Ask{Tag: tag, TagCounts: true})
+			d := plan.Decide(route.RequestTag{Value: tag, Accepted: true})
 			point, avoid := rng.Uint32(), []string{"", fmt.Sprintf("az%d", rng.IntN(12))}[rng.IntN(2)]
 			want := walk(d.Lane, point, avoid)
 			canaries := len(want)
@@ -309,7 +309,7 @@ func TestUsableCanaryComesFirst(t *testing.T) {
 			usable := slices.ContainsFunc(in.View.Endpoints, func(e *federation.Endpoint) bool {
 				return selector.Matches(e.Instance) && e.Usable() && e.Weight > 0
 			})
-			d := plan.Decide(route.Ask{Tag: r.Name, TagCounts: true})
+			d := plan.Decide(route.RequestTag{Value: r.Name, Accepted: true})
 			ladder := d.LadderAvoiding(rng.Uint32(), fmt.Sprintf("az%d", rng.IntN(12)))
 			picked, took := firstUsable(&ladder)
 			switch baseline := took >= route.RungBaselineLocal; {

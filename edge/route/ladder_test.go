@@ -64,7 +64,7 @@ func TestDecideAllocatesNothing(t *testing.T) {
 	plan := route.NewPlan(benchPlan(100, 3))
 	for _, tag := range []string{"", "canary-1", "unknown"} {
 		allocated := testing.AllocsPerRun(100, func() {
-			d := plan.Decide(route.Ask{Tag: tag, TagCounts: true})
+			d := plan.Decide(route.RequestTag{Value: tag, Accepted: true})
 			ladder := d.LadderAvoiding(77, "az1")
 			for _, _, ok := ladder.Next(); ok; _, _, ok = ladder.Next() {
 			}

@@ -91,7 +91,7 @@ func BenchmarkDecide(b *testing.B) {
 			b.ReportAllocs()
 			groups := 0
 			for point := uint32(0); b.Loop(); point++ {
-				d := plan.Decide(route.Ask{Tag: tag, TagCounts: true})
+				d := plan.Decide(route.RequestTag{Value: tag, Accepted: true})
 				ladder := d.LadderAvoiding(point, "az2")
 				for _, _, ok := ladder.Next(); ok; _, _, ok = ladder.Next() {
 					groups++
