@@ -22,7 +22,7 @@ type hop struct {
 	hops    int    // how many edges have sent it on, that one included
 	service string
 	release string // whose subset is named; empty: the baseline
-	// selects is route.Lane.Selects at the sender.
+	// selects is route.Lane.SelectorHash at the sender.
 	selects   uint64
 	panicking bool   // unhealthy endpoints are open to it
 	client    string // whom it is attributed to

@@ -125,7 +125,7 @@ func (g *Gateway) receive(c *call) (hop, *refusal) {
 	switch {
 	case !known:
 		return h, &notSubset
-	case decision.Lane.Selects != h.selects:
+	case decision.Lane.SelectorHash != h.selects:
 		return h, &notTheSame
 	}
 	c.plan, c.decision = plan, decision

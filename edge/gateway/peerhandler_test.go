@@ -78,7 +78,7 @@ func showing(name string, dns ...string) *tls.ConnectionState {
 func (r *rig) from(release string, change ...func(*hop)) string {
 	h := hop{from: "az2-edge", hops: 1, service: "users", release: release, client: "198.51.100.7"}
 	decision, _ := r.gateway.routing.Load().services["users"].current.Load().Named(release)
-	h.selects = decision.Lane.Selects
+	h.selects = decision.Lane.SelectorHash
 	for _, c := range change {
 		c(&h)
 	}
@@ -354,7 +354,7 @@ func TestHopsAllocateLittle(t *testing.T) {
 	x.Conn.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{IPAddresses: []net.IP{net.IPv4(192, 0, 2, 1)}}}}
 	h := g.PeerHandler()
 	decision, _ := g.routing.Load().services["users"].current.Load().Named("")
-	told := hop{from: "az2-edge", hops: 1, service: "users", client: "192.0.2.1", selects: decision.Lane.Selects}
+	told := hop{from: "az2-edge", hops: 1, service: "users", client: "192.0.2.1", selects: decision.Lane.SelectorHash}
 	text := string(told.append(nil))
 	once := func() {
 		prepare(x)

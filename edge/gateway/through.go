@@ -195,7 +195,7 @@ func (c *call) hopValue(to candidate, tries int) string {
 	}
 	h.timeouts.Connect = c.connect
 	lane := c.laneOf(to)
-	h.selects, h.waits = lane.Selects, !c.hasOther(lane, to.group)
+	h.selects, h.waits = lane.SelectorHash, !c.hasOther(lane, to.group)
 	if lane == c.decision.Lane && c.decision.Canary {
 		h.release = c.decision.Release
 	}

@@ -225,7 +225,7 @@ func (b *planBuilder) lane(l *laneDraft) *Lane {
 			cmp.Compare(x.Zone, y.Zone),
 		)
 	})
-	lane := &Lane{Subset: l.subset, Selects: l.selects(), Groups: make([]*Group, len(drafts))}
+	lane := &Lane{Subset: l.subset, SelectorHash: l.selects(), Groups: make([]*Group, len(drafts))}
 	groups := make([]Group, len(drafts)) // apart from the drafts, which need not live on
 	for i, share := range shares(drafts) {
 		d := drafts[i]
