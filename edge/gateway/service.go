@@ -94,7 +94,7 @@ func (g *Gateway) plan(s *service) {
 	sp := &servicePlan{Plan: route.NewPlan(in), most: int64(policy.MaxServiceRequests), wait: policy.Queue.Wait}
 	g.balance(s, sp, &policy)
 	if in.View != nil {
-		sp.panicking = route.Panic(len(in.View.Endpoints), in.View.Unhealthy, g.opts.PanicThreshold)
+		sp.panicking = route.InPanicMode(len(in.View.Endpoints), in.View.Unhealthy, g.opts.PanicThreshold)
 		for _, e := range in.View.Endpoints {
 			g.adopt(sp, e, &policy)
 		}

@@ -13,7 +13,7 @@ const (
 	RungCanaryCrossZone
 	RungBaselineLocal
 	RungBaselineCrossZone
-	// RungPanic opens unhealthy endpoints; see [Panic].
+	// RungPanic opens unhealthy endpoints; see [InPanicMode].
 	RungPanic
 	// RungCount is how many values a Rung has.
 	RungCount = iota
@@ -269,12 +269,12 @@ func (l *Ladder) rung(g *Group) Rung {
 	return RungBaselineCrossZone
 }
 
-// Panic reports whether so few of the instances that this observer sees are
+// InPanicMode reports whether so few of the instances that this observer sees are
 // healthy that its judgement is doubted and unhealthy endpoints are opened, once
 // every rung is empty. The threshold is the percentage of healthy ones below
 // which that holds; 0 means never. (Envoy's panic threshold, healthy_panic_threshold,
 // whose default is 50.)
-func Panic(instances, unhealthy, thresholdPercent int) bool {
+func InPanicMode(instances, unhealthy, thresholdPercent int) bool {
 	healthy := int64(instances) - int64(unhealthy)
 	return instances > 0 && healthy*100 < int64(thresholdPercent)*int64(instances)
 }

@@ -308,7 +308,7 @@ func (c *ladderCase) panics() bool {
 			unhealthy++
 		}
 	}
-	return route.Panic(instances, unhealthy, c.threshold)
+	return route.InPanicMode(instances, unhealthy, c.threshold)
 }
 
 func describe(g *route.Group) string {

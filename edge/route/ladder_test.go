@@ -33,7 +33,7 @@ func TestPanic(t *testing.T) {
 		{100, 0, 100, false},
 		{100, 1, 100, true},
 	} {
-		if got := route.Panic(c.instances, c.unhealthy, c.threshold); got != c.want {
+		if got := route.InPanicMode(c.instances, c.unhealthy, c.threshold); got != c.want {
 			t.Errorf("Panic(%d, %d, %d) = %v", c.instances, c.unhealthy, c.threshold, got)
 		}
 	}
