@@ -36,7 +36,7 @@ func (e *Edge) edgeChanged(edge federation.Edge, gone bool) {
 // one of its zone, requests that wait there are moved on.
 func (e *Edge) heardEdge(edge federation.Edge) {
 	if news, lasted := e.peers.hear(edge); news {
-		e.gateway.SetZoneLost(edge.Zone, e.peers.zoneLost(edge.Zone))
+		e.gateway.SetZoneDead(edge.Zone, e.peers.zoneLost(edge.Zone))
 		e.edgeEvent(edge, lasted)
 	}
 	if e.failover != nil {

@@ -113,7 +113,7 @@ func TestExplainGolden(t *testing.T) {
 		r.endpoint("v2-b").tracker.ConnectFailure(1)
 	}
 	ask("canaries here draining and ejected", users, "v2-beta")
-	r.gateway.SetZoneLost("az2", true)
+	r.gateway.SetZoneDead("az2", true)
 	r.gateway.zoneFailed(r.gateway.zone("az2"), r.gateway.opts.Now())
 	ask("and the other zone lost", users, "v2-beta")
 	r.sick("v2-b", "v2-c")

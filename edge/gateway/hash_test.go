@@ -198,14 +198,14 @@ func TestSessionsLeaveALostZone(t *testing.T) {
 		return at
 	}
 	before := look()
-	r.gateway.SetZoneLost("az2", true)
+	r.gateway.SetZoneDead("az2", true)
 	r.gateway.zoneFailed(r.gateway.zone("az2"), time.Now())
 	for n, at := range look() {
 		if at.Zone == "az2" || before[n].Zone == "az1" && at.ID != before[n].ID {
 			t.Errorf("session %d was at %s, and is at %s when az2 is lost", n, before[n].ID, at.ID)
 		}
 	}
-	r.gateway.SetZoneLost("az2", false)
+	r.gateway.SetZoneDead("az2", false)
 	for n, at := range look() {
 		if at.ID != before[n].ID {
 			t.Errorf("session %d was at %s, and is at %s when az2 is back", n, before[n].ID, at.ID)

@@ -383,7 +383,7 @@ func TestZonesAreTold(t *testing.T) {
 	})
 	r.configure(usersConfig(federation.Strict))
 	r.register(instance("canary", "az2", "v2", refusingAddress(t)))
-	r.gateway.SetZoneLost("az2", true)
+	r.gateway.SetZoneDead("az2", true)
 	expect := func(want string) {
 		t.Helper()
 		mu.Lock()
@@ -394,9 +394,9 @@ func TestZonesAreTold(t *testing.T) {
 	}
 	expect("[]") // no endpoint has failed
 	r.ask("GET", "/", tagged).expect(t, 502, "")
-	r.gateway.SetZoneLost("az2", true)
-	r.gateway.SetZoneLost("az2", false)
-	r.gateway.SetZoneLost("az2", false)
+	r.gateway.SetZoneDead("az2", true)
+	r.gateway.SetZoneDead("az2", false)
+	r.gateway.SetZoneDead("az2", false)
 	expect("[az2true az2false]")
 }
 

@@ -143,7 +143,7 @@ func TestUnreachable(t *testing.T) {
 		if n := r.endpoint("a").InFlight(); n != 1 {
 			t.Errorf("%d wait", n)
 		}
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		(<-get).expect(t, 200, "moved")
 	})
 }

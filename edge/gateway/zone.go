@@ -53,12 +53,12 @@ func (g *Gateway) lostZones() map[string]bool {
 	return lost
 }
 
-// SetZoneLost takes what gossip says: lost when all edges of the zone are dead.
+// SetZoneDead takes what gossip says: lost when all edges of the zone are dead.
 // That alone demotes nothing, since edges can die while instances work; once an
 // endpoint of the zone fails too, the zone goes to the end of every ladder and
 // the idempotent requests that wait there are moved on. When an edge of it
 // lives again, that is undone. This edge's own zone is never lost.
-func (g *Gateway) SetZoneLost(name string, lost bool) {
+func (g *Gateway) SetZoneDead(name string, lost bool) {
 	if name == g.opts.Topology.Zone {
 		return
 	}

@@ -52,7 +52,7 @@ func TestZoneLost(t *testing.T) {
 		r, origins := zoneStage(t)
 		first := r.asking(origins["a"], request{method: "GET", tag: "v2-beta"})
 		second := r.asking(origins["a"], request{method: "PUT", tag: "v2-beta", body: "hello"})
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		if zone := canaryZone(r.gateway); zone != "az2" {
 			t.Fatalf("demoted by gossip alone: %q", zone)
 		}
@@ -73,7 +73,7 @@ func TestZoneLost(t *testing.T) {
 			t.Errorf("canaries still of %q", zone)
 		}
 		r.send(request{method: "GET", tag: "v2-beta"}).expect(t, 200, "moved")
-		r.gateway.SetZoneLost("az2", false)
+		r.gateway.SetZoneDead("az2", false)
 		if zone := canaryZone(r.gateway); zone != "az2" {
 			t.Errorf("the zone is back, but canaries are of %q", zone)
 		}
@@ -83,7 +83,7 @@ func TestZoneLost(t *testing.T) {
 		r, origins := zoneStage(t)
 		post := r.asking(origins["a"], request{method: "POST", tag: "v2-beta", body: "hello"})
 		upload := r.asking(origins["a"], request{method: "PUT", tag: "v2-beta", body: "hello", stream: true})
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		r.fail()
 		if n := r.endpoint("a").InFlight(); n != 2 {
 			t.Errorf("%d of 2 still wait", n)
@@ -111,14 +111,14 @@ func TestZoneLost(t *testing.T) {
 		r, origins := zoneStage(t)
 		get := r.asking(origins["a"], request{method: "GET", tag: "v2-beta"})
 		r.fail()
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		(<-get).expect(t, 200, "moved")
 	})
 
 	t.Run("another zone's failure is none of its", func(t *testing.T) {
 		r, origins := zoneStage(t)
 		get := r.asking(origins["a"], request{method: "GET", tag: "v2-beta"})
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		r.gateway.zoneFailed(r.gateway.zone("az3"), time.Now())
 		if n := r.endpoint("a").InFlight(); n != 1 {
 			t.Errorf("%d wait", n)
@@ -133,7 +133,7 @@ func TestZoneLost(t *testing.T) {
 		waits, open := gate("here")
 		origins := r.stage(place{"a", "az2", "v2", waits}, place{"b", "az3", "v2", answering("moved")})
 		get := r.asking(origins["a"], request{method: "GET", tag: "v2-beta"})
-		r.gateway.SetZoneLost("az3", true)
+		r.gateway.SetZoneDead("az3", true)
 		r.gateway.zoneFailed(r.gateway.zone("az3"), time.Now())
 		if !r.gateway.zone("az3").demoted.Load() {
 			t.Error("not demoted")
@@ -160,7 +160,7 @@ func TestZoneLost(t *testing.T) {
 
 	t.Run("this edge's own zone is never lost", func(t *testing.T) {
 		r, _ := zoneStage(t)
-		r.gateway.SetZoneLost("az1", true)
+		r.gateway.SetZoneDead("az1", true)
 		r.gateway.zoneFailed(r.gateway.zone("az1"), time.Now())
 		if r.gateway.zone("az1").demoted.Load() {
 			t.Error("demoted")
@@ -171,7 +171,7 @@ func TestZoneLost(t *testing.T) {
 		r := newRig(t, patient(t))
 		r.configure(usersConfig(federation.Strict))
 		r.stage(place{"a", "az2", "v2", nil}, place{"b", "az3", "v2", answering("moved")})
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		r.send(request{method: "POST", tag: "v2-beta"}).expect(t, 200, "moved")
 		if !r.gateway.zone("az2").demoted.Load() {
 			t.Error("a refused connection is no failure")
@@ -192,7 +192,7 @@ func TestZoneLost(t *testing.T) {
 			return err == nil
 		}})
 		get := r.asking(origins["a"], request{method: "GET", tag: "v2-beta"})
-		r.gateway.SetZoneLost("az2", true)
+		r.gateway.SetZoneDead("az2", true)
 		r.fail()
 		eventually(t, "it is asked again", func() bool { return asked.Load() == 2 })
 		close(released)
@@ -207,14 +207,14 @@ func TestAnswerIsNoLoss(t *testing.T) {
 	r.configure(usersConfig(federation.Strict))
 	r.stage(place{"here", "az1", "v1", answering("here")}, place{"there", "az2", "v2", respondWith(unavailable)})
 	demoted := &r.gateway.zone("az2").demoted
-	r.gateway.SetZoneLost("az2", true)
+	r.gateway.SetZoneDead("az2", true)
 	if r.ask("GET", "/", tagged).expect(t, 503, "busy"); demoted.Load() {
 		t.Error("a response of 503 demoted the zone")
 	}
-	r.gateway.SetZoneLost("az2", false)
+	r.gateway.SetZoneDead("az2", false)
 	r.fail()
 	r.ask("GET", "/", tagged).expect(t, 503, "busy")
-	if r.gateway.SetZoneLost("az2", true); demoted.Load() {
+	if r.gateway.SetZoneDead("az2", true); demoted.Load() {
 		t.Error("a failure before the last response demoted the zone")
 	}
 }
