@@ -23,12 +23,12 @@ const (
 	// outputDelay is how long the output of a program that has ended is read on:
 	// a child that it left behind may have it open for ever.
 	outputDelay = time.Second
-	// breakGrace is how long a program that breaks may go on when its run ends:
-	// what it has begun elsewhere may outlive it, and come after the mending.
-	breakGrace = 10 * time.Second
+	// injectGrace is how long a program that breaks may go on when its run ends:
+	// what it has begun elsewhere may outlive it, and come after the reverting.
+	injectGrace = 10 * time.Second
 )
 
-// commands break and mend a real deployment.
+// commands break and revert a real deployment.
 type commands struct {
 	dir    string // where they run
 	byKind map[string]command
@@ -43,7 +43,7 @@ func (c commands) Command(spec fault.Spec) (fault.Fault, bool) {
 		return nil, false
 	}
 	own.Timeout = cmp.Or(own.Timeout, defaultCommandTimeout)
-	return &commandFault{command: own, dir: c.dir, environment: environment(&spec), what: describe(&spec), grace: breakGrace}, true
+	return &commandFault{command: own, dir: c.dir, environment: environment(&spec), what: describe(&spec), grace: injectGrace}, true
 }
 
 // commandFault is a fault that programs of the operator do.
@@ -53,14 +53,14 @@ type commandFault struct {
 	environment []string
 	what        string
 	grace       time.Duration
-	begun       bool // there may be something to mend
+	begun       bool // there may be something to revert
 }
 
 var _ fault.Fault = (*commandFault)(nil)
 
-// Break implements fault.Fault. Its program may end by itself for a while after
+// Inject implements fault.Fault. Its program may end by itself for a while after
 // ctx has.
-func (f *commandFault) Break(ctx context.Context) error {
+func (f *commandFault) Inject(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -75,16 +75,16 @@ func (f *commandFault) Break(ctx context.Context) error {
 		}
 	})
 	defer stop()
-	return f.run(running, f.command.Break)
+	return f.run(running, f.command.Inject)
 }
 
-// Mend implements fault.Fault. Its program has its own time and no other: one
+// Revert implements fault.Fault. Its program has its own time and no other: one
 // that is cut short may leave a deployment broken.
-func (f *commandFault) Mend(ctx context.Context) error {
+func (f *commandFault) Revert(ctx context.Context) error {
 	if !f.begun {
 		return nil
 	}
-	if err := f.run(context.WithoutCancel(ctx), f.command.Mend); err != nil {
+	if err := f.run(context.WithoutCancel(ctx), f.command.Revert); err != nil {
 		return err
 	}
 	f.begun = false

@@ -1,5 +1,5 @@
 // Package chaos runs drills: it sees that a federation is in its steady state,
-// puts it under load, breaks parts of it on a time line, mends them whatever
+// puts it under load, breaks parts of it on a time line, reverts them whatever
 // happens, and judges what its clients felt.
 package chaos
 
@@ -45,7 +45,7 @@ type Drill struct {
 	// go without what they would judge by it.
 	NeedsDNS bool `yaml:"needs_dns"`
 	// Budget is how many percent of all requests that are to be sent may be
-	// lost or answered wrongly before the drill stops and mends, above 0 to
+	// lost or answered wrongly before the drill stops and reverts, above 0 to
 	// 100. Requests that entered an edge while it was lost do not count.
 	Budget float64 `yaml:"budget_percent"`
 }
@@ -102,13 +102,13 @@ type Steady struct {
 // Step is what is broken at one moment.
 type Step struct {
 	// At is since the load began, For how long it stays broken; without For it
-	// is mended when the load has ended.
+	// is reverted when the load has ended.
 	At  time.Duration `yaml:"at"`
 	For time.Duration `yaml:"for"`
 	// Loses are the zones whose edge cannot serve its clients until this is
-	// mended: what enters there is counted apart.
+	// reverted: what enters there is counted apart.
 	Loses []string `yaml:"loses"`
-	// Do are broken in this order, and mended in this order: the network comes
+	// Do are broken in this order, and reverted in this order: the network comes
 	// before what needs it.
 	Do []fault.Spec `yaml:"do"`
 }
@@ -208,7 +208,7 @@ func (l *Load) byDNS() bool {
 	return slices.ContainsFunc(l.Streams, func(s Stream) bool { return s.Via == ViaDNS })
 }
 
-// end is when the last of what the time line mends by itself is to be mended.
+// end is when the last of what the time line reverts by itself is to be reverted.
 func (s *Step) end(load time.Duration) time.Duration {
 	if s.For == 0 {
 		return load

@@ -19,7 +19,7 @@ const effectTimeout = 5 * time.Second
 func (l *timeline) askEffects(ctx context.Context, s *liveStep) {
 	for _, f := range s.faults {
 		able, ok := f.Fault.(fault.Effective)
-		if !ok || f.asked || f.mark.Broken == 0 || f.mark.Mended > 0 {
+		if !ok || f.asked || f.mark.Injected == 0 || f.mark.Reverted > 0 {
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, effectTimeout)
@@ -38,7 +38,7 @@ func (l *timeline) askEffects(ctx context.Context, s *liveStep) {
 	}
 }
 
-// askWhatIsLeft is askEffects of what is mended after the load. Nothing may run
+// askWhatIsLeft is askEffects of what is reverted after the load. Nothing may run
 // any more.
 func (l *timeline) askWhatIsLeft(ctx context.Context) {
 	for _, s := range l.steps {

@@ -12,8 +12,8 @@ import (
 	"github.com/grayfed/grayfed/chaos/report"
 )
 
-// TestNoEffect: a fault that did nothing proves nothing, whenever it is mended;
-// it is mended all the same.
+// TestNoEffect: a fault that did nothing proves nothing, whenever it is reverted;
+// it is reverted all the same.
 func TestNoEffect(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -43,7 +43,7 @@ func TestNoEffect(t *testing.T) {
 			}}
 			runs, _, err := s.run(t.Context(), testDrill(func(d *Drill) { d.Faults[0].For = c.lasts }), func(o *Options) { o.Runs = 2 })
 			run := s.theRun(t, runs, err, report.Broken)
-			if mark := run.Faults[0]; !strings.HasPrefix(run.Reason, c.says) || !strings.HasPrefix(mark.Error, c.says) || mark.Mended == 0 || asked != 1 {
+			if mark := run.Faults[0]; !strings.HasPrefix(run.Reason, c.says) || !strings.HasPrefix(mark.Error, c.says) || mark.Reverted == 0 || asked != 1 {
 				t.Errorf("asked %d times; reason %q, mark %+v", asked, run.Reason, mark)
 			}
 		}))
@@ -79,8 +79,8 @@ func TestEffectOfAnAbortedRun(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		s.target.Faults = faults{"kill": func() *hooks {
 			h := s.failing(0)
-			broken := h.break1
-			h.break1 = func(ctx context.Context) error { defer cancel(); return broken(ctx) }
+			broken := h.inject
+			h.inject = func(ctx context.Context) error { defer cancel(); return broken(ctx) }
 			h.effect = func(context.Context) error { t.Error("it was asked"); return errors.New("none") }
 			return h
 		}}
@@ -89,16 +89,16 @@ func TestEffectOfAnAbortedRun(t *testing.T) {
 	})
 }
 
-// TestMendsBackwards: of steps that overlap the last that began is mended first,
+// TestRevertsBackwards: of steps that overlap the last that began is reverted first,
 // and what is in one step in its order.
-func TestMendsBackwards(t *testing.T) {
+func TestRevertsBackwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
 		var order []string
 		named := func(name string) func() *hooks {
 			return func() *hooks {
-				return &hooks{site: s, name: name, break1: func(context.Context) error { return nil },
-					mend: func(context.Context) error { order = append(order, name); return nil }}
+				return &hooks{site: s, name: name, inject: func(context.Context) error { return nil },
+					revert: func(context.Context) error { order = append(order, name); return nil }}
 			}
 		}
 		s.target.Faults = faults{"kill": named("late"), "freeze": named("first"), "etcd-gone": named("second"), "restart": named("early")}
@@ -112,12 +112,12 @@ func TestMendsBackwards(t *testing.T) {
 		}))
 		s.theRun(t, runs, err, report.Passed)
 		if got := strings.Join(order, " "); got != "late first second early" {
-			t.Errorf("mended %s", got)
+			t.Errorf("reverted %s", got)
 		}
 	})
 }
 
-// TestPanicsBeside: whatever panics beside the run ends it, with all mended.
+// TestPanicsBeside: whatever panics beside the run ends it, with all reverted.
 func TestPanicsBeside(t *testing.T) {
 	long := func(d *Drill) { d.Load.Duration, d.Faults[0].For = time.Hour, 0 }
 	for name, change := range map[string]func(*runner){
@@ -167,8 +167,8 @@ func TestLastLook(t *testing.T) {
 }
 
 // TestTargetEnds: of a target that has ended by itself nothing is left to be
-// mended by hand, and the run says why it has ended, also where what is to be
-// mended fails first.
+// reverted by hand, and the run says why it has ended, also where what is to be
+// reverted fails first.
 func TestTargetEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
@@ -176,7 +176,7 @@ func TestTargetEnds(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		s.target.Faults = faults{"kill": func() *hooks {
 			h := s.failing(0)
-			h.mend = func(context.Context) error {
+			h.revert = func(context.Context) error {
 				time.AfterFunc(50*ms, func() { cancel(errors.Join(errTargetEnded, errors.New("az2/etcd ended by itself"))) })
 				return errors.New("it has ended")
 			}
@@ -187,7 +187,7 @@ func TestTargetEnds(t *testing.T) {
 			t.Fatalf("%d runs, %v", len(runs), err)
 		}
 		run := runs[0]
-		if run.Verdict != report.Broken || strings.Contains(run.Reason, "NOT MENDED") || !strings.Contains(run.Reason, "az2/etcd ended by itself") ||
+		if run.Verdict != report.Broken || strings.Contains(run.Reason, "NOT REVERTED") || !strings.Contains(run.Reason, "az2/etcd ended by itself") ||
 			!strings.Contains(run.Reason, errTargetEnded.Error()) {
 			t.Errorf("%s: %q", run.Verdict, run.Reason)
 		}

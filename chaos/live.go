@@ -71,7 +71,7 @@ func (c *live) follow(ctx context.Context, r *runner, line *timeline, tell *tell
 		slices.Sort(latencies)
 		now := report.Live{
 			Elapsed: line.now(), Of: r.drill.Load.Duration, Rate: float64(len(latencies)) / tick.Seconds(),
-			P50: quantile(latencies, 0.5), P99: quantile(latencies, 0.99), Lost: lost, Wrong: wrong, Broken: line.brokenNow(),
+			P50: quantile(latencies, 0.5), P99: quantile(latencies, 0.99), Lost: lost, Wrong: wrong, Faults: line.brokenNow(),
 		}
 		tell.show(func() { r.options.Progress.Update(now) })
 		if err := c.burned(r.drill.Budget, planned); err != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// edgeReturns is how long an edge that was mended may take before what
+	// edgeReturns is how long an edge that was reverted may take before what
 	// enters it counts as entering a surviving edge again: it starts anew and
 	// reads its view of the federation.
 	edgeReturns = 3 * time.Second
@@ -34,11 +34,11 @@ type measured struct {
 
 // brokenStep is what became of one step.
 type brokenStep struct {
-	name   string
-	loses  []int // edges
-	begun  time.Duration
-	mended time.Duration // when mending began
-	back   time.Duration // when it was mended; 0: never within the load
+	name     string
+	loses    []int // edges
+	begun    time.Duration
+	reverted time.Duration // when reverting began
+	back     time.Duration // when it was reverted; 0: never within the load
 }
 
 // lostSpans are when each edge was lost to its clients.
@@ -214,7 +214,7 @@ func (m *measured) buckets() []report.Bucket {
 }
 
 // recoveries says of each step that was broken how long it was felt, until it
-// was mended or the next step began. A request counts by the moment at which it
+// was reverted or the next step began. A request counts by the moment at which it
 // was meant to enter: from a recovery on, all that enter are well. What was
 // under way before has its latency, and is in the totals when it was lost.
 func (m *measured) recoveries() []report.Recovery {
@@ -224,8 +224,8 @@ func (m *measured) recoveries() []report.Recovery {
 	var list []report.Recovery
 	for i, s := range steps {
 		to := m.end
-		if s.mended > 0 {
-			to = min(to, s.mended)
+		if s.reverted > 0 {
+			to = min(to, s.reverted)
 		}
 		for _, next := range steps[i+1:] {
 			if next.begun > s.begun {

@@ -31,13 +31,13 @@ func TestSums(t *testing.T) {
 	fallback.fallback = true
 	m := &measured{
 		target: testTarget("az1", "az2", "az3"), slow: 100 * ms, end: 10 * time.Second,
-		steps: []brokenStep{{name: "x", loses: []int{0}, begun: 3 * time.Second, mended: 5 * time.Second, back: 6 * time.Second}},
+		steps: []brokenStep{{name: "x", loses: []int{0}, begun: 3 * time.Second, reverted: 5 * time.Second, back: 6 * time.Second}},
 		outcomes: []outcome{
 			request(0, 1*time.Second, ms, "early"),             // before the fault: lost
 			request(0, 2990*ms, 20*ms, "in flight"),            // under way in the edge that dies
 			request(0, 2990*ms, 5*ms, ""),                      // answered before it
 			request(0, 4*time.Second, ms, "refused"),           // in the dead edge
-			request(0, 6*time.Second+2999*ms, ms, "returning"), // mended, and on its way back
+			request(0, 6*time.Second+2999*ms, ms, "returning"), // reverted, and on its way back
 			request(0, 9*time.Second, ms, "late"),              // is to be back: lost
 			request(1, 4*time.Second, 150*ms, ""),              // slow
 			byDNS(-1, 4*time.Second, 900*ms, "dns: no server answers"),
@@ -76,11 +76,11 @@ func TestStandbyIsNeeded(t *testing.T) {
 	}{
 		{"nothing broken", nil, 5 * second, 1},
 		{"one primary lost", []brokenStep{{loses: []int{0}, begun: second}}, 5 * second, 1},
-		{"one after the other", []brokenStep{{loses: []int{0}, begun: second, mended: 2 * second, back: 2 * second}, {loses: []int{1}, begun: 20 * second}}, 21 * second, 1},
+		{"one after the other", []brokenStep{{loses: []int{0}, begun: second, reverted: 2 * second, back: 2 * second}, {loses: []int{1}, begun: 20 * second}}, 21 * second, 1},
 		{"both lost", []brokenStep{{loses: []int{0, 1}, begun: second}}, 5 * second, 0},
 		{"both lost by two faults", []brokenStep{{loses: []int{1}, begun: 2 * second}, {loses: []int{0}, begun: second}}, 5 * second, 0},
 		{"before they were lost", []brokenStep{{loses: []int{0, 1}, begun: 6 * second}}, 5 * second, 1},
-		{"while they return", []brokenStep{{loses: []int{0, 1}, begun: second, mended: 2 * second, back: 3 * second}}, 30 * second, 0},
+		{"while they return", []brokenStep{{loses: []int{0, 1}, begun: second, reverted: 2 * second, back: 3 * second}}, 30 * second, 0},
 	} {
 		m := &measured{target: testTarget("az1", "az2", "az3"), steps: c.steps, outcomes: []outcome{byDNS(2, c.at, ms, ""), request(2, c.at, ms, "")}}
 		if got := m.sum().Premature; got != c.want {
@@ -108,7 +108,7 @@ func sentLate(d time.Duration, o outcome) outcome {
 
 func TestRecoveries(t *testing.T) {
 	second := time.Second
-	lost := brokenStep{name: "x", loses: []int{0}, begun: 3 * second, mended: 8 * second, back: 9 * second}
+	lost := brokenStep{name: "x", loses: []int{0}, begun: 3 * second, reverted: 8 * second, back: 9 * second}
 	for _, c := range []struct {
 		name     string
 		steps    []brokenStep
@@ -135,7 +135,7 @@ func TestRecoveries(t *testing.T) {
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, InBand: second, Found: true}}},
 		{"never", []brokenStep{lost}, []outcome{request(1, 7500*ms, ms, "x")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, InBand: 4500 * ms, Found: false}}},
-		{"mending is not the fault's", []brokenStep{lost}, []outcome{request(1, 8100*ms, ms, "x")},
+		{"reverting is not the fault's", []brokenStep{lost}, []outcome{request(1, 8100*ms, ms, "x")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
 		{"each its own", []brokenStep{{name: "b", begun: 6 * second}, {name: "a", begun: 3 * second}}, []outcome{
 			request(1, 4*second, ms, "x"), request(1, 7*second, ms, "x"),
@@ -246,7 +246,7 @@ func TestChecks(t *testing.T) {
 	}
 	for _, c := range []struct {
 		want   string
-		break1 func(*findings)
+		inject func(*findings)
 	}{
 		{"idempotent requests lost;", func(f *findings) { f.LostIdempotent = 2 }},
 		{"requests lost;", func(f *findings) { f.Lost = 1 }},
@@ -268,7 +268,7 @@ func TestChecks(t *testing.T) {
 		{"", func(f *findings) { f.dns, f.Premature, f.recoveries[0].DNS = false, 1, time.Hour }},
 	} {
 		f := well()
-		c.break1(f)
+		c.inject(f)
 		if got := failing(f); got != c.want {
 			t.Errorf("failing %q, want %q", got, c.want)
 		}

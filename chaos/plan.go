@@ -37,19 +37,19 @@ func Plan(o Options) (string, error) {
 	var entries []entry
 	for i, s := range d.Faults {
 		for _, f := range faults[i] {
-			text := "break " + f.String()
+			text := "inject " + f.String()
 			if len(s.Loses) > 0 {
 				text += " (what enters " + strings.Join(s.Loses, ", ") + " is counted apart)"
 			}
 			entries = append(entries, entry{s.At, text})
-			entries = append(entries, entry{s.end(d.Load.Duration), "mend  " + f.String()})
+			entries = append(entries, entry{s.end(d.Load.Duration), "revert " + f.String()})
 		}
 	}
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.at, b.at) })
 	for _, e := range entries {
 		line("%7s %s", e.at, e.text)
 	}
-	line("budget  stops and mends when %g%% of the requests are lost or answered wrongly", d.Budget)
+	line("budget  stops and reverts when %g%% of the requests are lost or answered wrongly", d.Budget)
 	dns := len(o.Target.DNS.Servers) > 0
 	for _, c := range d.checks(&findings{sums: new(sums), dns: dns}) {
 		line("must    %s: %s", c.Name, c.Goal)

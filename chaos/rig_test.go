@@ -124,8 +124,8 @@ func (e *standIn) Close() {}
 type hooks struct {
 	site        *site
 	name        string
-	break1      func(context.Context) error
-	mend        func(context.Context) error
+	inject      func(context.Context) error
+	revert      func(context.Context) error
 	effect      func(context.Context) error // nil: it always has one
 	begun, done bool
 }
@@ -141,18 +141,18 @@ func (h *hooks) Effect(ctx context.Context) error {
 
 func (h *hooks) String() string { return h.name }
 
-func (h *hooks) Break(ctx context.Context) error {
+func (h *hooks) Inject(ctx context.Context) error {
 	h.begun = true
 	h.site.tried.Add(1)
 	h.site.broke.Add(1)
-	return h.break1(ctx)
+	return h.inject(ctx)
 }
 
-func (h *hooks) Mend(ctx context.Context) error {
+func (h *hooks) Revert(ctx context.Context) error {
 	if !h.begun || h.done {
 		return nil
 	}
-	if err := h.mend(ctx); err != nil {
+	if err := h.revert(ctx); err != nil {
 		return err
 	}
 	h.done = true
@@ -194,12 +194,12 @@ func newSite(zones ...string) *site {
 func (s *site) failing(edge int) *hooks {
 	zone := s.target.Edges[edge].Zone
 	return &hooks{site: s, name: "fail " + zone,
-		break1: func(context.Context) error {
+		inject: func(context.Context) error {
 			s.edges[edge].failing.Store(true)
 			s.edges[edge].events <- api.Event{Type: api.EventEdge, Edge: zone + "-edge", Status: "dead"}
 			return nil
 		},
-		mend: func(context.Context) error { s.edges[edge].failing.Store(false); return nil },
+		revert: func(context.Context) error { s.edges[edge].failing.Store(false); return nil },
 	}
 }
 

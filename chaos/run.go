@@ -36,7 +36,7 @@ type Options struct {
 
 // maxRequests bounds those of a run, all of which are kept until it is judged:
 // with what is counted of them they take 1.5 GB. A drill that is killed for want
-// of memory mends nothing.
+// of memory reverts nothing.
 const maxRequests = 10_000_000
 
 func (o *Options) validate() error {
@@ -58,9 +58,9 @@ func (o *Options) validate() error {
 func (o *Options) rate() int { return cmp.Or(o.Rate, o.Drill.Load.Rate) }
 
 // Run runs a drill. Everything is checked before the first request, and what
-// was broken is mended whatever happens: ctx ends, the error budget burns, a
+// was broken is reverted whatever happens: ctx ends, the error budget burns, a
 // fault fails or something panics. An error says that a run could not begin;
-// one that began and was aborted, or could not be broken or mended, says so in
+// one that began and was aborted, or could not be broken or reverted, says so in
 // its verdict, and no other follows it.
 func Run(ctx context.Context, o Options) ([]*report.Run, error) {
 	r, err := newRunner(&o)
@@ -162,10 +162,10 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 	var loaded, aside, played, told sync.WaitGroup
 	over := false
 	defer func() {
-		if !over { // this very goroutine panics, which says more than what mending does
+		if !over { // this very goroutine panics, which says more than what reverting does
 			stop(nil)
 			played.Wait()
-			_ = line.mend()
+			_ = line.revert()
 		}
 	}()
 
@@ -204,7 +204,7 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 	if cause == nil {
 		line.askWhatIsLeft(ctx)
 	}
-	mended := line.mend()
+	reverted := line.revert()
 	over = true
 	loaded.Wait() // what is under way ends within the client's timeout
 	unwatch()
@@ -212,8 +212,8 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 	close(tell.queue)
 	told.Wait()
 	r.judge(run, line, watch, outcomes)
-	if well = r.end(ctx, run, line, cause, mended); well {
-		well = r.settle(ctx, run, start.Add(line.lastMending()))
+	if well = r.end(ctx, run, line, cause, reverted); well {
+		well = r.settle(ctx, run, start.Add(line.lastReverting()))
 	}
 	return run, well
 }
@@ -250,11 +250,11 @@ func (r *runner) judge(run *report.Run, line *timeline, watch *watcher, outcomes
 
 // end says what else became of a run, the worst last, and whether another may
 // follow.
-func (r *runner) end(ctx context.Context, run *report.Run, line *timeline, cause, mended error) (well bool) {
+func (r *runner) end(ctx context.Context, run *report.Run, line *timeline, cause, reverted error) (well bool) {
 	ended := func(as report.Outcome, why string) { run.Verdict, run.Reason, well = as, why, false }
 	well = true
 	for _, mark := range run.Faults {
-		if mark.Broken == 0 {
+		if mark.Injected == 0 {
 			ended(report.Broken, "was not broken while the load lasted: "+mark.Fault+" "+mark.Error)
 		}
 	}
@@ -264,20 +264,20 @@ func (r *runner) end(ctx context.Context, run *report.Run, line *timeline, cause
 	if idle := line.idle(); idle != nil {
 		ended(report.Broken, idle.Error())
 	}
-	unmended := new(NotMendedError)
+	unreverted := new(NotRevertedError)
 	switch {
 	case cause == nil:
 	case errors.Is(cause, errBudget):
 		ended(report.Aborted, cause.Error())
 	case ctx.Err() != nil:
 		ended(stopped(ctx))
-	case errors.As(cause, &unmended) && mended == nil:
-		ended(report.Broken, fmt.Sprintf("mended at the second try only: %s: %v", unmended.Fault, unmended.Err))
+	case errors.As(cause, &unreverted) && reverted == nil:
+		ended(report.Broken, fmt.Sprintf("reverted at the second try only: %s: %v", unreverted.Fault, unreverted.Err))
 	default:
 		ended(report.Broken, cause.Error())
 	}
-	if mended != nil {
-		ended(report.Broken, r.unmended(ctx, mended).Error())
+	if reverted != nil {
+		ended(report.Broken, r.unreverted(ctx, reverted).Error())
 	}
 	return well
 }
@@ -296,12 +296,12 @@ func stopped(ctx context.Context) (report.Outcome, string) {
 }
 
 // endTimeout is how long a target that ends may take until it is known: its
-// processes end one after another, and what is to be mended there fails already.
+// processes end one after another, and what is to be reverted there fails already.
 const endTimeout = 30 * time.Second
 
-// unmended is what is left to do; of a target that has ended, why it has: there
-// is nothing left to be mended.
-func (r *runner) unmended(ctx context.Context, err error) error {
+// unreverted is what is left to do; of a target that has ended, why it has: there
+// is nothing left to be reverted.
+func (r *runner) unreverted(ctx context.Context, err error) error {
 	if r.target.mayEnd {
 		select {
 		case <-ctx.Done():

@@ -93,7 +93,7 @@ func TestRun(t *testing.T) {
 			t.Errorf("%+v", run)
 		}
 		mark := run.Faults[0]
-		if len(run.Faults) != 1 || mark.Begun < 300*ms || mark.Broken < mark.Begun || mark.Mended < 700*ms || mark.Fault != "fail az1" {
+		if len(run.Faults) != 1 || mark.Begun < 300*ms || mark.Injected < mark.Begun || mark.Reverted < 700*ms || mark.Fault != "fail az1" {
 			t.Errorf("faults %+v", run.Faults)
 		}
 		seen := false
@@ -103,7 +103,7 @@ func TestRun(t *testing.T) {
 		if !seen {
 			t.Errorf("detections %+v", run.Detections)
 		}
-		if !strings.Contains(out, "break: fail az1") || !strings.Contains(out, "mend: fail az1") {
+		if !strings.Contains(out, "inject: fail az1") || !strings.Contains(out, "revert: fail az1") {
 			t.Errorf("it said\n%s", out)
 		}
 
@@ -121,8 +121,8 @@ func TestWrongAnswersFail(t *testing.T) {
 		s := newSite("az1", "az2")
 		s.target.Faults = faults{"kill": func() *hooks {
 			return &hooks{site: s, name: "lie",
-				break1: func(context.Context) error { s.edges[1].lying.Store(true); return nil },
-				mend:   func(context.Context) error { s.edges[1].lying.Store(false); return nil }}
+				inject: func(context.Context) error { s.edges[1].lying.Store(true); return nil },
+				revert: func(context.Context) error { s.edges[1].lying.Store(false); return nil }}
 		}}
 		runs, _, err := s.run(t.Context(), testDrill(func(d *Drill) { d.Budget, d.SLO = 100, SLO{} }))
 		if run := s.theRun(t, runs, err, report.Failed); run.Totals.Wrong == 0 || run.Totals.Lost != 0 {
@@ -131,7 +131,7 @@ func TestWrongAnswersFail(t *testing.T) {
 	})
 }
 
-// TestBudgetAborts: it stops and mends long before its time is over.
+// TestBudgetAborts: it stops and reverts long before its time is over.
 func TestBudgetAborts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
@@ -145,16 +145,16 @@ func TestBudgetAborts(t *testing.T) {
 	})
 }
 
-// TestStopMends: told to stop in the middle, it mends and runs no other.
-func TestStopMends(t *testing.T) {
+// TestStopReverts: told to stop in the middle, it reverts and runs no other.
+func TestStopReverts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
 		ctx, cancel := context.WithCancel(t.Context())
 		s.target.Faults = faults{"kill": func() *hooks {
 			h := s.failing(0)
-			broken := h.break1
-			h.break1 = func(ctx context.Context) error { defer cancel(); return broken(ctx) }
-			h.mend = func(ctx context.Context) error { s.edges[0].failing.Store(false); return ctx.Err() }
+			broken := h.inject
+			h.inject = func(ctx context.Context) error { defer cancel(); return broken(ctx) }
+			h.revert = func(ctx context.Context) error { s.edges[0].failing.Store(false); return ctx.Err() }
 			return h
 		}}
 		runs, _, err := s.run(ctx, testDrill(func(d *Drill) { d.Load.Duration, d.Faults[0].For = time.Hour, 0 }), func(o *Options) { o.Runs = 3 })
@@ -164,25 +164,25 @@ func TestStopMends(t *testing.T) {
 	})
 }
 
-// TestWhatGoesWrongIsMended: a break that fails half-way, a panic, and mending
+// TestWhatGoesWrongIsReverted: a break that fails half-way, a panic, and reverting
 // that needs two tries.
-func TestWhatGoesWrongIsMended(t *testing.T) {
+func TestWhatGoesWrongIsReverted(t *testing.T) {
 	tries := 0
 	for _, c := range []struct {
 		name   string
 		change func(*site, *hooks)
 		reason string
 	}{
-		{"break fails", func(_ *site, h *hooks) { h.break1 = func(context.Context) error { return errors.New("half-way") } }, "break fail az1: half-way"},
-		{"break panics", func(_ *site, h *hooks) { h.break1 = func(context.Context) error { panic("boom") } }, "panic: boom"},
-		{"mends at the second try", func(_ *site, h *hooks) {
-			h.mend = func(context.Context) error {
+		{"inject fails", func(_ *site, h *hooks) { h.inject = func(context.Context) error { return errors.New("half-way") } }, "inject fail az1: half-way"},
+		{"inject panics", func(_ *site, h *hooks) { h.inject = func(context.Context) error { panic("boom") } }, "panic: boom"},
+		{"reverts at the second try", func(_ *site, h *hooks) {
+			h.revert = func(context.Context) error {
 				if tries++; tries == 1 {
 					return errors.New("not yet")
 				}
 				return nil
 			}
-		}, "mended at the second try only: fail az1: not yet"},
+		}, "reverted at the second try only: fail az1: not yet"},
 	} {
 		t.Run(c.name, simulated(func(t *testing.T) {
 			s := newSite("az1", "az2")
@@ -195,9 +195,9 @@ func TestWhatGoesWrongIsMended(t *testing.T) {
 	}
 }
 
-// TestNotMendedIsLoud: the run is broken whatever else it was, and names what is
+// TestNotRevertedIsLoud: the run is broken whatever else it was, and names what is
 // left to do.
-func TestNotMendedIsLoud(t *testing.T) {
+func TestNotRevertedIsLoud(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
 		for _, how := range []func(context.Context) error{
@@ -205,17 +205,17 @@ func TestNotMendedIsLoud(t *testing.T) {
 			func(context.Context) error { panic("no route") },
 		} {
 			s.target.Faults = faults{"kill": func() *hooks {
-				return &hooks{site: s, name: "kill az1", break1: func(context.Context) error { return nil }, mend: how}
+				return &hooks{site: s, name: "kill az1", inject: func(context.Context) error { return nil }, revert: how}
 			}}
 			runs, out, err := s.run(t.Context(), testDrill(), func(o *Options) { o.Runs = 2 })
 			if err != nil || len(runs) != 1 {
 				t.Fatalf("%d runs, %v", len(runs), err)
 			}
 			run := runs[0]
-			if run.Verdict != report.Broken || !strings.Contains(run.Reason, "NOT MENDED, mend it by hand: kill az1") || !strings.Contains(run.Reason, "no route") {
+			if run.Verdict != report.Broken || !strings.Contains(run.Reason, "NOT REVERTED, revert it by hand: kill az1") || !strings.Contains(run.Reason, "no route") {
 				t.Errorf("%s: %q", run.Verdict, run.Reason)
 			}
-			if strings.Count(out, "  not mended: kill az1: ") != 2 {
+			if strings.Count(out, "  not reverted: kill az1: ") != 2 {
 				t.Errorf("each try is to be told of:\n%s", out)
 			}
 			if !strings.Contains(run.Faults[0].Error, "no route") {
@@ -335,8 +335,8 @@ func TestPlan(t *testing.T) {
 	}
 	for _, words := range []string{
 		"drill   test: a test", "target  test: az1, az2", "load    50 requests/s for 1s, 50 in all: 1 via edges",
-		"  300ms break fail az1 (what enters az1 is counted apart)\n  700ms mend  fail az1\n",
-		"must    requests lost: at most 0%", "must    answers of a wrong version: 0", "budget  stops and mends when 10%",
+		"  300ms inject fail az1 (what enters az1 is counted apart)\n  700ms revert fail az1\n",
+		"must    requests lost: at most 0%", "must    answers of a wrong version: 0", "budget  stops and reverts when 10%",
 		"must    detected by an edge: within 1m0s by gossip, about az1\n", "must    steady state again: within 3m0s\n",
 	} {
 		if !strings.Contains(text, words) {

@@ -20,20 +20,20 @@ func settled(run *report.Run) report.Check {
 	return report.Check{}
 }
 
-// TestSettles: what does not come back after the mending fails a run that was
+// TestSettles: what does not come back after the reverting fails a run that was
 // well until then, and no other follows it.
 func TestSettles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
 		runs, _, err := s.run(t.Context(), testDrill())
 		c := settled(s.theRun(t, runs, err, report.Passed))
-		if !c.OK || c.Goal != "within 3m0s" || !strings.Contains(c.Measured, " after the last mending began") {
+		if !c.OK || c.Goal != "within 3m0s" || !strings.Contains(c.Measured, " after the last reverting began") {
 			t.Errorf("%+v", c)
 		}
 
 		s.target.Faults = faults{"kill": func() *hooks {
 			h := s.failing(0)
-			h.mend = func(context.Context) error { return nil } // its clients are led away, and it stays lost
+			h.revert = func(context.Context) error { return nil } // its clients are led away, and it stays lost
 			return h
 		}}
 		d := testDrill(func(d *Drill) { d.Load.Duration = 800 * ms })
@@ -53,11 +53,11 @@ func TestSettlesLater(t *testing.T) {
 		s := newSite("az1", "az2")
 		r := s.runner(t, testDrill())
 		s.edges[0].failing.Store(true)
-		mended := time.Now()
+		reverted := time.Now()
 		back := time.AfterFunc(200*ms, func() { s.edges[0].failing.Store(false) })
 		defer back.Stop()
 		run := &report.Run{Verdict: report.Passed}
-		if well := r.settle(t.Context(), run, mended); !well || run.Verdict != report.Passed {
+		if well := r.settle(t.Context(), run, reverted); !well || run.Verdict != report.Passed {
 			t.Errorf("%+v", run)
 		}
 		if c := settled(run); strings.Contains(c.Measured, "when the load had ended") {
@@ -66,7 +66,7 @@ func TestSettlesLater(t *testing.T) {
 	})
 }
 
-// TestStopWhileSettling: told to stop once all is mended, the run is aborted.
+// TestStopWhileSettling: told to stop once all is reverted, the run is aborted.
 func TestStopWhileSettling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")

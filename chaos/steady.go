@@ -101,16 +101,16 @@ func (r *runner) begin(ctx context.Context) error {
 }
 
 // settle waits until the steady state holds again after a run, whose last
-// mending began at mended, and adds that to what is judged. No other run may
+// reverting began at reverted, and adds that to what is judged. No other run may
 // follow one after which it does not hold.
-func (r *runner) settle(ctx context.Context, run *report.Run, mended time.Time) (well bool) {
+func (r *runner) settle(ctx context.Context, run *report.Run, reverted time.Time) (well bool) {
 	r.options.Progress.Say(fmt.Sprintf("waiting for the steady state to hold again for %s", r.drill.Steady.For))
 	since, atOnce, err := r.awaitSteady(ctx, r.patience)
 	if missing := new(notSteadyError); err != nil && !errors.As(err, &missing) {
 		run.Verdict, run.Reason = stopped(ctx)
 		return false
 	}
-	took := round(since.Sub(mended)) + " after the last mending began"
+	took := round(since.Sub(reverted)) + " after the last reverting began"
 	if atOnce {
 		took = "when the load had ended, " + took
 	}

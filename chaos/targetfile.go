@@ -58,14 +58,14 @@ type fileRelease struct {
 	Version string `yaml:"version"`
 }
 
-// command breaks and mends faults of one kind.
+// command breaks and reverts faults of one kind.
 type command struct {
-	// Break and Mend are programs and their arguments, run without a shell in
+	// Inject and Revert are programs and their arguments, run without a shell in
 	// the folder of the target file.
 	// The fault is in their environment: GRAYFED_FAULT_KIND, _PARTS, _FROM, and
 	// so on, lists one a line.
-	Break []string `yaml:"break"`
-	Mend  []string `yaml:"mend"`
+	Inject []string `yaml:"inject"`
+	Revert []string `yaml:"revert"`
 	// Timeout bounds each, 30 s when left out, at most 10 min.
 	Timeout time.Duration `yaml:"timeout"`
 }
@@ -151,11 +151,11 @@ func (f *targetFile) check(p *problems) {
 		if !slices.Contains(fault.Kinds(), kind) {
 			p.add(path, "is no kind of fault; allowed are %s", strings.Join(fault.Kinds(), ", "))
 		}
-		if len(c.Break) == 0 || c.Break[0] == "" {
-			p.add(path+".break", "is empty: name a program and its arguments")
+		if len(c.Inject) == 0 || c.Inject[0] == "" {
+			p.add(path+".inject", "is empty: name a program and its arguments")
 		}
-		if len(c.Mend) == 0 || c.Mend[0] == "" {
-			p.add(path+".mend", "is empty: what is broken must be mended")
+		if len(c.Revert) == 0 || c.Revert[0] == "" {
+			p.add(path+".revert", "is empty: what is broken must be reverted")
 		}
 		within(p, path+".timeout", c.Timeout, 0, maxCommandTimeout)
 	}

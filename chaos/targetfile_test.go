@@ -27,7 +27,7 @@ request:
   version_header: X-Version
   zone_header: X-Zone
 faults:
-  kill: {break: ["true"], mend: ["true"], timeout: 5s}
+  kill: {inject: ["true"], revert: ["true"], timeout: 5s}
 `
 
 func TestReadTarget(t *testing.T) {
@@ -68,8 +68,8 @@ func TestReadTarget(t *testing.T) {
 	for _, c := range []struct{ name, replace, with, says string }{
 		{"unknown field", "standby: true", "stand_by: true", "staging.yaml:4: field stand_by not found"},
 		{"unknown kind", "kill:", "explode:", "staging.yaml:15: faults.explode: is no kind of fault"},
-		{"nothing mends", `mend: ["true"]`, "mend: []", "staging.yaml:15: faults.kill.mend: is empty: what is broken must be mended"},
-		{"no break", `break: ["true"]`, "break: []", "faults.kill.break: is empty"},
+		{"nothing reverts", `revert: ["true"]`, "revert: []", "staging.yaml:15: faults.kill.revert: is empty: what is broken must be reverted"},
+		{"no inject", `inject: ["true"]`, "inject: []", "faults.kill.inject: is empty"},
 		{"endless", "timeout: 5s", "timeout: 1h", "faults.kill.timeout"},
 		{"no URL", "http://203.0.113.3:8081", "203.0.113.3:8081", "staging.yaml:4: edges[1].data: found"},
 		{"zone twice", "zone: az3", "zone: az1", "edges[1].zone"},
@@ -97,10 +97,10 @@ func TestReadTarget(t *testing.T) {
 }
 
 // shell makes a fault whose commands are a shell's.
-func shell(t *testing.T, break1, mend string, timeout time.Duration) fault.Fault {
+func shell(t *testing.T, inject, revert string, timeout time.Duration) fault.Fault {
 	t.Helper()
 	spec := fault.Spec{Kind: "kill", Parts: []string{"az1/edge", "az1/user-service v1"}}
-	f, ok := commands{byKind: map[string]command{"kill": {Break: []string{"sh", "-c", break1}, Mend: []string{"sh", "-c", mend}, Timeout: timeout}}}.Command(spec)
+	f, ok := commands{byKind: map[string]command{"kill": {Inject: []string{"sh", "-c", inject}, Revert: []string{"sh", "-c", revert}, Timeout: timeout}}}.Command(spec)
 	if !ok {
 		t.Fatal("the target does not do it")
 	}
@@ -113,9 +113,9 @@ func TestCommandsRunBesideTheirFile(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "kill.sh"), []byte("#!/bin/sh\npwd; exit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	f, _ := commands{dir: dir, byKind: map[string]command{"kill": {Break: []string{"./kill.sh"}}}}.Command(fault.Spec{Kind: "kill"})
+	f, _ := commands{dir: dir, byKind: map[string]command{"kill": {Inject: []string{"./kill.sh"}}}}.Command(fault.Spec{Kind: "kill"})
 	want := "cd " + dir + " && GRAYFED_FAULT_KIND=kill ./kill.sh: exit status 1: " + dir
-	if err := f.Break(t.Context()); err == nil || err.Error() != want {
+	if err := f.Inject(t.Context()); err == nil || err.Error() != want {
 		t.Errorf("it says\n%v\nwant\n%s", err, want)
 	}
 }
@@ -126,22 +126,22 @@ func TestCommands(t *testing.T) {
 	if f.String() != "kill az1/edge, az1/user-service v1" {
 		t.Errorf("it is called %q", f)
 	}
-	if err := f.Mend(t.Context()); err != nil {
-		t.Errorf("mending what was not broken: %v", err)
+	if err := f.Revert(t.Context()); err != nil {
+		t.Errorf("reverting what was not broken: %v", err)
 	}
-	if err := f.Break(t.Context()); err != nil {
+	if err := f.Inject(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(out); err != nil || string(text) != "kill|az1/edge\naz1/user-service v1" {
 		t.Errorf("its environment is %q, %v", text, err)
 	}
 	for range 2 {
-		if err := f.Mend(t.Context()); err != nil {
+		if err := f.Revert(t.Context()); err != nil {
 			t.Error(err)
 		}
 	}
 	if _, err := os.Stat(out); err == nil {
-		t.Error("it is not mended")
+		t.Error("it is not reverted")
 	}
 	if _, ok := (commands{}).Command(fault.Spec{Kind: "kill"}); ok {
 		t.Error("a target without commands does it")
@@ -149,26 +149,26 @@ func TestCommands(t *testing.T) {
 }
 
 // TestCommandFails: the error has what to type, and what the program said; what
-// failed to break is mended, and mending is tried again.
+// failed to break is reverted, and reverting is tried again.
 func TestCommandFails(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "out")
 	f := shell(t, "echo no route >&2; exit 3", "test -e "+out, 0)
-	err := f.Break(t.Context())
+	err := f.Inject(t.Context())
 	const line = `GRAYFED_FAULT_KIND=kill GRAYFED_FAULT_PARTS="$(printf '%s\n' az1/edge 'az1/user-service v1')" sh -c 'echo no route >&2; exit 3': exit status 3: no route`
 	if err == nil || err.Error() != line {
 		t.Errorf("it says\n%v\nwant\n%s", err, line)
 	}
-	if err := f.Mend(t.Context()); err == nil {
-		t.Error("mending succeeded")
+	if err := f.Revert(t.Context()); err == nil {
+		t.Error("reverting succeeded")
 	}
 	if err := os.WriteFile(out, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Mend(t.Context()); err != nil {
+	if err := f.Revert(t.Context()); err != nil {
 		t.Errorf("the second try: %v", err)
 	}
-	if err := f.Mend(t.Context()); err != nil || os.Remove(out) != nil || f.Mend(t.Context()) != nil {
-		t.Errorf("mended already: %v", err)
+	if err := f.Revert(t.Context()); err != nil || os.Remove(out) != nil || f.Revert(t.Context()) != nil {
+		t.Errorf("reverted already: %v", err)
 	}
 }
 
@@ -184,16 +184,16 @@ func TestQuoted(t *testing.T) {
 	}
 }
 
-// TestCommandsNeedNoDisk: a disk that is full may be what they mend. Of much
+// TestCommandsNeedNoDisk: a disk that is full may be what they revert. Of much
 // output the error has the end.
 func TestCommandsNeedNoDisk(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "none"))
 	f := shell(t, "head -c 1000000 /dev/zero | tr '\\0' x; echo; echo the end; exit 1", "true", time.Minute)
-	err := f.Break(t.Context())
+	err := f.Inject(t.Context())
 	if err == nil || !strings.HasSuffix(err.Error(), "xx\nthe end") || len(err.Error()) > 2*maxOutput {
 		t.Errorf("%v", err)
 	}
-	if err := f.Mend(t.Context()); err != nil {
+	if err := f.Revert(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -204,30 +204,30 @@ func TestCommandIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	// The child of the shell would make a file when it lived and saw the other.
 	f := shell(t, "(until test -e "+dir+"/go; do sleep 0.05; done; touch "+dir+"/late) & wait", "true", 100*time.Millisecond)
-	if err := f.Break(t.Context()); err == nil || !strings.Contains(err.Error(), "not done within 100ms") {
+	if err := f.Inject(t.Context()); err == nil || !strings.Contains(err.Error(), "not done within 100ms") {
 		t.Errorf("%v", err)
 	}
 	f = shell(t, "touch "+dir+"/go; sleep 0.8; test ! -e "+dir+"/late", "true", time.Minute)
-	if err := f.Break(t.Context()); err != nil {
+	if err := f.Inject(t.Context()); err != nil {
 		t.Errorf("the child went on: %v", err)
 	}
 	f = shell(t, "sleep 60 & echo $! >"+dir+"/pid", "pid=$(cat "+dir+"/pid) && grep -q sleep /proc/$pid/cmdline && kill $pid", 10*time.Second)
-	if err := f.Break(t.Context()); err != nil {
+	if err := f.Inject(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if err := f.Mend(t.Context()); err != nil {
+	if err := f.Revert(t.Context()); err != nil {
 		t.Errorf("the child that was left behind is gone, or was waited for: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := shell(t, "true", "true", 0).Break(ctx); err == nil {
+	if err := shell(t, "true", "true", 0).Inject(ctx); err == nil {
 		t.Error("it ran after its time")
 	}
 }
 
-// TestBreaksAreCutShortLate: one that is killed half-way may go on elsewhere,
-// after it was mended.
-func TestBreaksAreCutShortLate(t *testing.T) {
+// TestInjectionsAreCutShortLate: one that is killed half-way may go on elsewhere,
+// after it was reverted.
+func TestInjectionsAreCutShortLate(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "broken")
 	// endsAt is a context that ends once a program has made a file.
@@ -245,7 +245,7 @@ func TestBreaksAreCutShortLate(t *testing.T) {
 		return ctx
 	}
 	begun := filepath.Join(dir, "begun")
-	if err := shell(t, "touch "+begun+"; sleep 0.3; touch "+file, "true", time.Minute).Break(endsAt(begun)); err != nil {
+	if err := shell(t, "touch "+begun+"; sleep 0.3; touch "+file, "true", time.Minute).Inject(endsAt(begun)); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(file); err != nil {
@@ -254,25 +254,25 @@ func TestBreaksAreCutShortLate(t *testing.T) {
 	begun = filepath.Join(dir, "begun-again")
 	hangs := shell(t, "touch "+begun+"; sleep 60", "true", time.Minute).(*commandFault)
 	hangs.grace = 100 * time.Millisecond
-	if err := hangs.Break(endsAt(begun)); err == nil || !strings.Contains(err.Error(), "killed") {
+	if err := hangs.Inject(endsAt(begun)); err == nil || !strings.Contains(err.Error(), "killed") {
 		t.Errorf("it ended with %v", err)
 	}
 }
 
-// TestMendsAreNotCutShort: whatever else ends meanwhile, a program that mends
+// TestRevertsAreNotCutShort: whatever else ends meanwhile, a program that reverts
 // has its own time.
-func TestMendsAreNotCutShort(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "mended")
+func TestRevertsAreNotCutShort(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "reverted")
 	f := shell(t, "true", "touch "+file, time.Minute)
-	if err := f.Break(t.Context()); err != nil {
+	if err := f.Inject(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := f.Mend(over); err != nil {
+	if err := f.Revert(over); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(file); err != nil {
-		t.Errorf("it was not mended: %v", err)
+		t.Errorf("it was not reverted: %v", err)
 	}
 }

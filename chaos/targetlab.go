@@ -14,7 +14,7 @@ import (
 const labVersion = "v1"
 
 // WithLab runs a lab and calls use with it as a target once it serves. The lab
-// outlives ctx for as long as use needs to mend, and ends with use; when it ends
+// outlives ctx for as long as use needs to revert, and ends with use; when it ends
 // by itself, use's ctx does.
 func WithLab(ctx context.Context, name string, opts lab.Options, use func(context.Context, *Target) error) error {
 	if err := labPorts(&opts); err != nil {

@@ -11,7 +11,7 @@ import (
 const maxUntold = 100
 
 // teller tells how a run goes, by a goroutine of its own: a terminal that stands
-// still (Ctrl-S, a screen that is scrolled back) keeps nothing from being mended.
+// still (Ctrl-S, a screen that is scrolled back) keeps nothing from being reverted.
 type teller struct {
 	queue   chan func()
 	dropped atomic.Int64 // for want of room; run says how many

@@ -26,15 +26,15 @@ func (w *standing) Write(text []byte) (int, error) {
 }
 
 // TestNobodyReads: a terminal that stands still keeps no budget from ending a
-// run, and nothing from being mended.
+// run, and nothing from being reverted.
 func TestNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
 		terminal := &standing{from: 2, released: make(chan struct{})}
 		s.target.Faults = faults{"kill": func() *hooks {
 			h := s.failing(1)
-			mend := h.mend
-			h.mend = func(ctx context.Context) error { defer close(terminal.released); return mend(ctx) }
+			revert := h.revert
+			h.revert = func(ctx context.Context) error { defer close(terminal.released); return revert(ctx) }
 			return h
 		}}
 		r := s.runner(t, testDrill(func(d *Drill) { d.Load.Duration, d.Faults[0].For, d.Budget = time.Hour, 0, 0.001 }))

@@ -16,10 +16,10 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// mendTimeout bounds the mending of one fault: a whole zone may have to start.
-const mendTimeout = 90 * time.Second
+// revertTimeout bounds the reverting of one fault: a whole zone may have to start.
+const revertTimeout = 90 * time.Second
 
-// timeline breaks and mends the steps of one run.
+// timeline breaks and reverts the steps of one run.
 type timeline struct {
 	steps []*liveStep
 	start time.Time
@@ -43,7 +43,7 @@ type liveStep struct {
 type liveFault struct {
 	fault.Fault
 	mark  report.Mark
-	begun bool  // so that there may be something to mend
+	begun bool  // so that there may be something to revert
 	asked bool  // whether it took effect
 	idle  error // it had no effect
 }
@@ -143,19 +143,19 @@ func (l *timeline) marks() []report.Mark {
 	return list
 }
 
-// lastMending is when the last mending began, or where there was none, now.
+// lastReverting is when the last reverting began, or where there was none, now.
 // Nothing may run any more.
-func (l *timeline) lastMending() time.Duration {
+func (l *timeline) lastReverting() time.Duration {
 	var last time.Duration
 	for _, s := range l.steps {
-		last = max(last, s.what.mended)
+		last = max(last, s.what.reverted)
 	}
 	return cmp.Or(last, l.now())
 }
 
 func (l *timeline) now() time.Duration { return time.Since(l.start) }
 
-// run breaks and mends each step at its time and returns when all are done or
+// run breaks and reverts each step at its time and returns when all are done or
 // ctx ends. The first error ends it through stop.
 func (l *timeline) run(ctx context.Context, stop context.CancelCauseFunc) {
 	var running sync.WaitGroup
@@ -176,7 +176,7 @@ func (l *timeline) play(ctx context.Context, s *liveStep) error {
 		return nil
 	}
 	for j, f := range s.faults {
-		if err := l.breakOne(ctx, s, f, j == 0); err != nil {
+		if err := l.injectOne(ctx, s, f, j == 0); err != nil {
 			return err
 		}
 	}
@@ -185,12 +185,12 @@ func (l *timeline) play(ctx context.Context, s *liveStep) error {
 	}
 	l.askEffects(ctx, s)
 	if ctx.Err() != nil {
-		return nil // who ended it asks what is left to ask, and mends
+		return nil // who ended it asks what is left to ask, and reverts
 	}
-	return l.mendStep(ctx, s)
+	return l.revertStep(ctx, s)
 }
 
-func (l *timeline) breakOne(ctx context.Context, s *liveStep, f *liveFault, first bool) error {
+func (l *timeline) injectOne(ctx context.Context, s *liveStep, f *liveFault, first bool) error {
 	l.mu.Lock()
 	f.begun, f.mark.Begun = true, l.now()
 	if first {
@@ -198,43 +198,43 @@ func (l *timeline) breakOne(ctx context.Context, s *liveStep, f *liveFault, firs
 		l.publish()
 	}
 	l.mu.Unlock()
-	l.note("break: " + f.String())
-	err := f.Break(ctx)
+	l.note("inject: " + f.String())
+	err := f.Inject(ctx)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil {
 		f.mark.Error = err.Error()
-		return fmt.Errorf("break %s: %w", f, err)
+		return fmt.Errorf("inject %s: %w", f, err)
 	}
-	f.mark.Broken = l.now()
+	f.mark.Injected = l.now()
 	return nil
 }
 
-// mendStep mends what was begun and is not mended; it goes on after an error.
-func (l *timeline) mendStep(ctx context.Context, s *liveStep) error {
+// revertStep reverts what was begun and is not reverted; it goes on after an error.
+func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 	var errs []error
 	for _, f := range s.faults {
-		if !f.begun || f.mark.Mended > 0 {
+		if !f.begun || f.mark.Reverted > 0 {
 			continue
 		}
 		l.mu.Lock()
-		if s.what.mended == 0 {
-			s.what.mended = l.now()
+		if s.what.reverted == 0 {
+			s.what.reverted = l.now()
 		}
 		l.mu.Unlock()
-		l.note("mend: " + f.String())
-		limited, cancel := context.WithTimeout(ctx, mendTimeout)
-		err := guard.Do(func() error { return f.Mend(limited) })
+		l.note("revert: " + f.String())
+		limited, cancel := context.WithTimeout(ctx, revertTimeout)
+		err := guard.Do(func() error { return f.Revert(limited) })
 		cancel()
 		if err != nil && ctx.Err() == nil {
-			l.note(fmt.Sprintf("not mended: %s: %v", f, err))
+			l.note(fmt.Sprintf("not reverted: %s: %v", f, err))
 		}
 		l.mu.Lock()
 		if err != nil {
 			f.mark.Error = err.Error()
-			errs = append(errs, &NotMendedError{Fault: f.String(), Err: err})
+			errs = append(errs, &NotRevertedError{Fault: f.String(), Err: err})
 		} else {
-			f.mark.Mended, f.mark.Error = l.now(), ""
+			f.mark.Reverted, f.mark.Error = l.now(), ""
 			if f.idle != nil {
 				f.mark.Error = f.idle.Error()
 			}
@@ -251,29 +251,29 @@ func (l *timeline) mendStep(ctx context.Context, s *liveStep) error {
 	return nil
 }
 
-// mend mends all that is not mended yet, whatever ended the run: of steps that
+// revert reverts all that is not reverted yet, whatever ended the run: of steps that
 // overlap the last first, since it broke what the others had left.
-func (l *timeline) mend() error {
+func (l *timeline) revert() error {
 	var errs []error
 	latest := func(a, b *liveStep) int { return cmp.Compare(b.what.begun, a.what.begun) }
 	for _, s := range slices.SortedStableFunc(slices.Values(l.steps), latest) {
 		if s.begun() && s.what.back == 0 {
-			errs = append(errs, l.mendStep(context.Background(), s))
+			errs = append(errs, l.revertStep(context.Background(), s))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// NotMendedError is a fault that is still there after the drill.
-type NotMendedError struct {
+// NotRevertedError is a fault that is still there after the drill.
+type NotRevertedError struct {
 	Fault string
 	Err   error
 }
 
-// Unwrap returns why it could not be mended.
-func (e *NotMendedError) Unwrap() error { return e.Err }
+// Unwrap returns why it could not be reverted.
+func (e *NotRevertedError) Unwrap() error { return e.Err }
 
 // Error says what is left to do.
-func (e *NotMendedError) Error() string {
-	return fmt.Sprintf("NOT MENDED, mend it by hand: %s: %v", e.Fault, e.Err)
+func (e *NotRevertedError) Error() string {
+	return fmt.Sprintf("NOT REVERTED, revert it by hand: %s: %v", e.Fault, e.Err)
 }

@@ -116,16 +116,16 @@ func TestAsymmetricPartition(t *testing.T) {
 	if f.String() != want.words(7) || !strings.HasPrefix(f.String(), "seed 7: nothing from az") {
 		t.Errorf("it is called %q", f)
 	}
-	var breaks, mends []string
+	var breaks, reverts []string
 	for _, way := range want.ways() {
 		breaks = append(breaks, fmt.Sprintf("block %s %s true", way.from, way.to))
-		mends = append(mends, fmt.Sprintf("block %s %s false", way.from, way.to))
+		reverts = append(reverts, fmt.Sprintf("block %s %s false", way.from, way.to))
 	}
-	slices.Reverse(mends)
+	slices.Reverse(reverts)
 	broken(t, f)
 	same(t, "broken", n.asked(), breaks)
-	mended(t, f)
-	same(t, "mended", n.asked(), mends)
+	reverted(t, f)
+	same(t, "reverted", n.asked(), reverts)
 	for name, wrong := range map[string]Spec{
 		`"client" matches none`:     {Kind: spec.Kind, From: []string{"az1"}, To: []string{"client"}, Seed: 1},
 		`"az9" matches none`:        {Kind: spec.Kind, From: []string{"az9"}, To: []string{"az3"}, Seed: 1},

@@ -29,7 +29,7 @@ func flawed(flaw string) string {
 }
 
 // newBadConfiguration pushes documents that no edge may take to the files that
-// edges watch. Mended, they have the very bytes that they had.
+// edges watch. Reverted, they have the very bytes that they had.
 func newBadConfiguration(spec Spec, target any) (Fault, error) {
 	documents, err := need[Documents](target, "documents")
 	if err != nil {

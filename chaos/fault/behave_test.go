@@ -21,15 +21,15 @@ func TestSubsetMisbehaves(t *testing.T) {
 			t.Errorf("it is called %q, want %q", f, test.words)
 		}
 		broken(t, f)
-		mended(t, f)
+		reverted(t, f)
 		same(t, "asked", z.asked(), []string{"az1/users v2 " + test.how, "az2/users v2 " + test.how, "az2/users v2 0 0s", "az1/users v2 0 0s"})
 
 		// One that did not answer may have heard.
 		z.fail = map[string]error{"az1/users v2 " + test.how: errors.New("no answer")}
-		if err := f.Break(limited(t)); !errors.Is(err, z.fail["az1/users v2 "+test.how]) {
-			t.Errorf("break: %v", err)
+		if err := f.Inject(limited(t)); !errors.Is(err, z.fail["az1/users v2 "+test.how]) {
+			t.Errorf("inject: %v", err)
 		}
-		mended(t, f)
+		reverted(t, f)
 		same(t, "asked", z.asked(), []string{"az1/users v2 " + test.how, "az1/users v2 0 0s"})
 	}
 }

@@ -60,13 +60,13 @@ func TestCertificateExpired(t *testing.T) {
 	f := create(t, Spec{Kind: "certificate-expired", Zones: []string{"*"}}, whole{machine: m, zoneMeans: z})
 	broken(t, f)
 	same(t, "issued", z.asked(), []string{"expired az1", "expired az2"})
-	mended(t, f)
-	same(t, "issued to mend", z.asked(), []string{"good az2", "good az1"})
+	reverted(t, f)
+	same(t, "issued to revert", z.asked(), []string{"good az2", "good az1"})
 	z.fail = map[string]error{"expired az1": errors.New("disk full")}
-	if err := f.Break(limited(t)); !errors.Is(err, z.fail["expired az1"]) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, z.fail["expired az1"]) {
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	if calls := z.asked(); !slices.Contains(calls, "good az1") || slices.Contains(calls, "good az2") {
 		t.Errorf("issued %q", calls)
 	}

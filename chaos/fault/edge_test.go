@@ -146,7 +146,7 @@ func TestRegistrationStorm(t *testing.T) {
 	// By now they would have lapsed as well. One whose heartbeats are late on a
 	// busy machine registers again.
 	eventually(t, "all are there", counts(t, client, stormService, spec.Count))
-	mended(t, f)
+	reverted(t, f)
 	// The edge's view follows what etcd has confirmed.
 	eventually(t, "none of the storm's is left", counts(t, client, stormService, 0))
 	if err := counts(t, client, "users", 1)(); err != nil {
@@ -155,7 +155,7 @@ func TestRegistrationStorm(t *testing.T) {
 }
 
 // TestRegistrationStormRefused: without an edge it does not break out, and
-// there is nothing to mend but what may have been registered.
+// there is nothing to revert but what may have been registered.
 func TestRegistrationStormRefused(t *testing.T) {
 	z, client := newOneZone(t)
 	f := create(t, Spec{Kind: "registration-storm", Zones: []string{"az1"}, Count: 40, Rate: 200}, z)
@@ -175,12 +175,12 @@ func TestRegistrationStormRefused(t *testing.T) {
 		}
 		return fmt.Errorf("missing is %w", err)
 	})
-	if err := late.Break(limited(t)); !errors.As(err, &gone) || !strings.Contains(err.Error(), "first registration in az1") {
-		t.Errorf("break: %v", err)
+	if err := late.Inject(limited(t)); !errors.As(err, &gone) || !strings.Contains(err.Error(), "first registration in az1") {
+		t.Errorf("inject: %v", err)
 	}
 	for _, f := range []Fault{late, long, f} {
-		if err := f.Mend(limited(t)); !errors.As(err, &gone) {
-			t.Errorf("mend: %v", err)
+		if err := f.Revert(limited(t)); !errors.As(err, &gone) {
+			t.Errorf("revert: %v", err)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func TestBadConfigurationAtEdge(t *testing.T) {
 		if now := ask().Hash; now != before {
 			t.Errorf("%s: it runs on %s, before on %s", flaw, now, before)
 		}
-		mended(t, f)
+		reverted(t, f)
 		eventually(t, flaw+" is over", func() error {
 			if now := ask(); now.Error != "" || now.Hash != before {
 				return fmt.Errorf("documents %+v", now)
@@ -227,7 +227,7 @@ func TestCertificateExpiredAtEdge(t *testing.T) {
 	f := create(t, Spec{Kind: "certificate-expired", Zones: []string{"az1"}}, z)
 	broken(t, f)
 	took(t, f)
-	mended(t, f)
+	reverted(t, f)
 	eventually(t, "it has the new one", func() error {
 		said, err := client.Federation(t.Context())
 		if err == nil && (len(said.Certificates) != 1 || said.Certificates[0].Error != "" || time.Until(said.Certificates[0].NotAfter) < 24*time.Hour) {
@@ -238,7 +238,7 @@ func TestCertificateExpiredAtEdge(t *testing.T) {
 }
 
 // TestStormSlips: a panic in a worker is the storm's error, and one while it is
-// mended is the mending's.
+// reverted is the reverting's.
 func TestStormSlips(t *testing.T) {
 	edge, err := api.NewClient(api.ClientOptions{URL: "http://127.0.0.1:9"})
 	if err != nil {

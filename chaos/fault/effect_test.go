@@ -67,7 +67,7 @@ func TestEffectOfNothing(t *testing.T) {
 	}
 	f := create(t, Spec{Kind: "partition", From: []string{"az1"}}, n)
 	broken(t, f)
-	mended(t, f)
+	reverted(t, f)
 	lacks(t, f, "it is not broken")
 }
 
@@ -86,7 +86,7 @@ func TestEffectOnProcesses(t *testing.T) {
 		}
 		lacks(t, f, "az2/etcd runs")
 		_ = m.Signal("az2/etcd", syscall.SIGKILL)
-		mended(t, f)
+		reverted(t, f)
 	}
 	f := create(t, Spec{Kind: "freeze", Parts: []string{"az1/*"}}, m)
 	broken(t, f)
@@ -95,7 +95,7 @@ func TestEffectOnProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	lacks(t, f, "az1/etcd", "goes on")
-	mended(t, f)
+	reverted(t, f)
 }
 
 // Impaired makes the stand-in one that can tell.
@@ -124,7 +124,7 @@ func TestEffectOnLinks(t *testing.T) {
 		n.fail = map[string]error{"look az1 az2": errors.New("packets pass"), "look az2 az1": errors.New("packets pass")}
 		lacks(t, f, "packets pass")
 		n.fail = nil
-		mended(t, f)
+		reverted(t, f)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestEffectOnEdges(t *testing.T) {
 		took(t, f)
 		a.said["az1"].Store(new(api.Federation))
 		lacks(t, f, "az1", seen)
-		mended(t, f)
+		reverted(t, f)
 
 		// Who cannot be asked is not asked.
 		f = create(t, test.spec, struct {
@@ -202,7 +202,7 @@ func TestEffectOnEdges(t *testing.T) {
 		}{bare{&machine{names: []string{"az1/edge", "az2/edge"}}}, a.zoneMeans})
 		broken(t, f)
 		took(t, f)
-		mended(t, f)
+		reverted(t, f)
 	}
 }
 

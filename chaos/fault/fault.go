@@ -1,4 +1,4 @@
-// Package fault breaks parts of a federation and mends them, one kind of fault
+// Package fault breaks parts of a federation and reverts them, one kind of fault
 // a file. What it breaks is a target that it knows by small interfaces alone:
 // the lab on this machine, or one that brings commands of its own.
 package fault
@@ -16,14 +16,14 @@ import (
 // ErrUnsupported is wrapped by the errors of a target that cannot do a fault.
 var ErrUnsupported = errors.New("the target cannot do this fault")
 
-// Fault is one thing that is broken and mended. It is for one caller at a time.
+// Fault is one thing that is broken and reverted. It is for one caller at a time.
 type Fault interface {
-	// Break breaks it. After an error it may be broken in part, until Mend.
-	Break(ctx context.Context) error
-	// Mend undoes exactly what Break did, in reverse order. It goes on after
+	// Inject breaks it. After an error it may be broken in part, until Revert.
+	Inject(ctx context.Context) error
+	// Revert undoes exactly what Inject did, in reverse order. It goes on after
 	// an error and joins them; what could not be undone is tried again by the
-	// next Mend. It does nothing when there is nothing to undo.
-	Mend(ctx context.Context) error
+	// next Revert. It does nothing when there is nothing to undo.
+	Revert(ctx context.Context) error
 	// String says in a few words what is broken, and where.
 	String() string
 }
@@ -32,7 +32,7 @@ type Fault interface {
 // did not proves nothing about what was to survive it.
 type Effective interface {
 	// Effect returns nil when the fault took effect, else what is missing. It
-	// is called after Break and before Mend, and may wait for it until ctx ends.
+	// is called after Inject and before Revert, and may wait for it until ctx ends.
 	Effect(ctx context.Context) error
 }
 

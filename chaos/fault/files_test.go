@@ -46,7 +46,7 @@ func holds(t *testing.T, path, want string) {
 	}
 }
 
-// TestBadConfiguration: each flaw is one that an edge refuses, and mended the
+// TestBadConfiguration: each flaw is one that an edge refuses, and reverted the
 // documents are what they were.
 func TestBadConfiguration(t *testing.T) {
 	for _, flaw := range Flaws() {
@@ -70,10 +70,10 @@ func TestBadConfiguration(t *testing.T) {
 		if err == nil || !strings.Contains(strings.ToLower(err.Error()), why) {
 			t.Errorf("%s: %+v, %v; want an error about %s", flaw, documents, err, why)
 		}
-		mended(t, f)
+		reverted(t, f)
 		holds(t, path, goodDocuments)
 		if _, err := config.ReadDocuments(path); err != nil {
-			t.Errorf("mended: %v", err)
+			t.Errorf("reverted: %v", err)
 		}
 	}
 }
@@ -83,10 +83,10 @@ func TestBadConfigurationGone(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "documents.yaml")
 	target := whole{machine: &machine{names: []string{"az1/edge"}}, zoneMeans: &zoneMeans{documents: path}}
 	f := create(t, Spec{Kind: "bad-configuration", Zones: []string{"az1"}, Flaw: "syntax"}, target)
-	if err := f.Break(limited(t)); err == nil || !strings.Contains(err.Error(), path) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); err == nil || !strings.Contains(err.Error(), path) {
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%s: %v", path, err)
 	}
@@ -101,15 +101,15 @@ func TestChangedMeanwhile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("theirs"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Mend(limited(t)); err == nil || !strings.Contains(err.Error(), "somebody else") {
-		t.Errorf("mend: %v", err)
+	if err := f.Revert(limited(t)); err == nil || !strings.Contains(err.Error(), "somebody else") {
+		t.Errorf("revert: %v", err)
 	}
 	holds(t, path, "theirs")
-	// They put back what was there: nothing is left to mend.
+	// They put back what was there: nothing is left to revert.
 	if err := os.WriteFile(path, []byte(goodDocuments), 0); err != nil {
 		t.Fatal(err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	holds(t, path, goodDocuments)
 }
 
@@ -124,7 +124,7 @@ func TestClockJump(t *testing.T) {
 	}
 	broken(t, f)
 	holds(t, path, "-1h30m0s\n")
-	mended(t, f)
+	reverted(t, f)
 	holds(t, path, "+5s\n")
 
 	if err := os.Remove(path); err != nil {
@@ -134,18 +134,18 @@ func TestClockJump(t *testing.T) {
 	if content, err := os.ReadFile(path); err != nil || string(content) != "-1h30m0s\n" {
 		t.Errorf("written %q, %v", content, err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	if entries, err := os.ReadDir(filepath.Dir(path)); err != nil || len(entries) != 0 {
 		t.Errorf("left %v, %v", entries, err)
 	}
 }
 
-// TestClockJumpNoFolder: a file that cannot be written leaves nothing to mend.
+// TestClockJumpNoFolder: a file that cannot be written leaves nothing to revert.
 func TestClockJumpNoFolder(t *testing.T) {
 	target := whole{machine: &machine{names: []string{"az1/edge"}}, zoneMeans: &zoneMeans{clock: "/no/such/folder/clock"}}
 	f := create(t, Spec{Kind: "clock-jump", Zones: []string{"az1"}, Jump: time.Hour}, target)
-	if err := f.Break(limited(t)); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 }

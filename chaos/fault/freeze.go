@@ -10,7 +10,7 @@ import (
 )
 
 // newFreeze stops processes where they are: their sockets stay open and
-// nobody answers. Mended, they go on.
+// nobody answers. Reverted, they go on.
 func newFreeze(spec Spec, target any) (Fault, error) {
 	processes, matched, err := parts(spec.Parts, target)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// newKill kills processes; mended, they are started again.
+// newKill kills processes; reverted, they are started again.
 func newKill(spec Spec, target any) (Fault, error) {
 	processes, matched, err := parts(spec.Parts, target)
 	if err != nil {

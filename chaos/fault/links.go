@@ -72,14 +72,14 @@ func ways(from, to []string, back bool) []link {
 }
 
 // onLinks does something to each of target's links, and undoes it.
-func onLinks(target any, what string, all []link, do, mend func(link) error) Fault {
+func onLinks(target any, what string, all []link, do, revert func(link) error) Fault {
 	return &plan{what: what, effect: impaired(target, all), do: func(ctx context.Context, u *undo) error {
 		for _, way := range all {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
 			// Before the call, which may have done it and yet fail.
-			u.push(fmt.Sprintf("mend %s to %s", way.from, way.to), func(context.Context) error { return mend(way) })
+			u.push(fmt.Sprintf("revert %s to %s", way.from, way.to), func(context.Context) error { return revert(way) })
 			if err := do(way); err != nil {
 				return fmt.Errorf("%s to %s: %w", way.from, way.to, err)
 			}

@@ -52,13 +52,13 @@ func (n *network) BlockPort(from, to string, port int, on bool) error {
 }
 
 // TestLinks: which links each fault breaks, in which direction, and that they
-// are mended in reverse.
+// are reverted in reverse.
 func TestLinks(t *testing.T) {
 	for _, test := range []struct {
-		spec   Spec
-		words  string
-		breaks []string
-		mends  []string
+		spec    Spec
+		words   string
+		breaks  []string
+		reverts []string
 	}{
 		{
 			Spec{Kind: "partition", From: []string{"az1"}}, "part az1 from az2, w1",
@@ -109,32 +109,32 @@ func TestLinks(t *testing.T) {
 		same(t, "before", n.asked(), nil)
 		broken(t, f)
 		same(t, test.words, n.asked(), test.breaks)
-		mended(t, f)
-		same(t, "mend: "+test.words, n.asked(), test.mends)
+		reverted(t, f)
+		same(t, "revert: "+test.words, n.asked(), test.reverts)
 	}
 }
 
-// TestLinksInPart: what was broken, and what may have been, is mended; the rest
-// is left alone; a link that cannot be mended keeps no other from it, and is
+// TestLinksInPart: what was broken, and what may have been, is reverted; the rest
+// is left alone; a link that cannot be reverted keeps no other from it, and is
 // tried again alone.
 func TestLinksInPart(t *testing.T) {
 	refused, stuck := errors.New("no room"), errors.New("busy")
 	n := &network{nodes: []string{"az1", "az2", "az3"}, fail: map[string]error{"block az1 az3 true": refused, "block az2 az1 false": stuck}}
 	f := create(t, Spec{Kind: "partition", From: []string{"az1"}}, n)
-	if err := f.Break(limited(t)); !errors.Is(err, refused) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, refused) {
+		t.Errorf("inject: %v", err)
 	}
 	same(t, "broken", n.asked(), []string{"block az1 az2 true", "block az2 az1 true", "block az1 az3 true"})
 	for _, want := range [][]string{
 		{"block az1 az3 false", "block az2 az1 false", "block az1 az2 false"},
 		{"block az2 az1 false"},
 	} {
-		if err := f.Mend(limited(t)); !errors.Is(err, stuck) {
-			t.Errorf("mend: %v", err)
+		if err := f.Revert(limited(t)); !errors.Is(err, stuck) {
+			t.Errorf("revert: %v", err)
 		}
-		same(t, "mended", n.asked(), want)
+		same(t, "reverted", n.asked(), want)
 	}
 	n.fail = nil
-	mended(t, f)
-	same(t, "mended at last", n.asked(), []string{"block az2 az1 false"})
+	reverted(t, f)
+	same(t, "reverted at last", n.asked(), []string{"block az2 az1 false"})
 }

@@ -17,7 +17,7 @@ func zonesOfParts(t testing.TB) *machine {
 	return newMachine(t, "az1/edge", "az1/etcd", "az2/edge", "az2/etcd", "w1/consul")
 }
 
-// TestKill: what is named dies, the others live, and mended all serve; no part
+// TestKill: what is named dies, the others live, and reverted all serve; no part
 // is started that was not killed.
 func TestKill(t *testing.T) {
 	for _, test := range []struct {
@@ -39,40 +39,40 @@ func TestKill(t *testing.T) {
 			}
 			broken(t, f)
 			same(t, "serving", m.serving(), test.left)
-			if err := f.Break(limited(t)); err == nil || !strings.Contains(err.Error(), "broken already") {
+			if err := f.Inject(limited(t)); err == nil || !strings.Contains(err.Error(), "broken already") {
 				t.Errorf("broken twice: %v", err)
 			}
 			m.asked()
-			mended(t, f)
-			same(t, "serving after mending", m.serving(), m.names)
+			reverted(t, f)
+			same(t, "serving after reverting", m.serving(), m.names)
 			if starts := len(m.asked()); starts != len(m.names)-len(test.left) {
 				t.Errorf("%d parts were started", starts)
 			}
 			broken(t, f) // and again
 			same(t, "serving, broken again", m.serving(), test.left)
-			mended(t, f)
+			reverted(t, f)
 		})
 	}
 }
 
 // TestKillInPart: where one cannot be killed, the others are, and are started
-// again; what cannot be started is tried again by the next Mend.
+// again; what cannot be started is tried again by the next Revert.
 func TestKillInPart(t *testing.T) {
 	m := zonesOfParts(t)
 	refused, late := errors.New("not permitted"), errors.New("no room")
 	m.fail["killed az1/etcd"] = refused
 	m.fail["start az1/edge"] = late
 	f := create(t, Spec{Kind: "kill", Parts: []string{"az1/*", "w1/*"}}, m)
-	if err := f.Break(limited(t)); !errors.Is(err, refused) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, refused) {
+		t.Errorf("inject: %v", err)
 	}
 	same(t, "serving", m.serving(), []string{"az1/etcd", "az2/edge", "az2/etcd"})
-	if err := f.Mend(limited(t)); !errors.Is(err, late) {
-		t.Errorf("mend: %v", err)
+	if err := f.Revert(limited(t)); !errors.Is(err, late) {
+		t.Errorf("revert: %v", err)
 	}
 	same(t, "serving after the first try", m.serving(), []string{"az1/etcd", "az2/edge", "az2/etcd", "w1/consul"})
 	m.fail = nil
-	mended(t, f)
+	reverted(t, f)
 	same(t, "serving after the second", m.serving(), m.names)
 }
 
@@ -81,12 +81,12 @@ func TestKillDead(t *testing.T) {
 	m := zonesOfParts(t)
 	first, second := create(t, Spec{Kind: "kill", Parts: []string{"az1/edge"}}, m), create(t, Spec{Kind: "kill", Parts: []string{"az1/*"}}, m)
 	broken(t, first)
-	if err := second.Break(limited(t)); !errors.Is(err, os.ErrProcessDone) || !strings.Contains(err.Error(), "az1/edge") {
-		t.Errorf("break: %v", err)
+	if err := second.Inject(limited(t)); !errors.Is(err, os.ErrProcessDone) || !strings.Contains(err.Error(), "az1/edge") {
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, second)
+	reverted(t, second)
 	same(t, "serving", m.serving(), []string{"az1/etcd", "az2/edge", "az2/etcd", "w1/consul"})
-	mended(t, first)
+	reverted(t, first)
 	same(t, "serving", m.serving(), m.names)
 }
 
@@ -95,7 +95,7 @@ type slipping struct{ *machine }
 
 func (slipping) Start(context.Context, string) error { panic("a slip") }
 
-// TestStartSlips: a panic is an error of the mending, which is tried again.
+// TestStartSlips: a panic is an error of the reverting, which is tried again.
 func TestStartSlips(t *testing.T) {
 	m := zonesOfParts(t)
 	down := &downed{processes: slipping{m}}
@@ -116,10 +116,10 @@ func TestEtcdLeaderUnknown(t *testing.T) {
 	m := zonesOfParts(t)
 	m.fail["leader"] = errors.New("no leader")
 	f := create(t, Spec{Kind: "etcd-leader-kill"}, m)
-	if err := f.Break(limited(t)); !errors.Is(err, m.fail["leader"]) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, m.fail["leader"]) {
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	same(t, "asked", m.asked(), nil)
 }
 
@@ -137,12 +137,12 @@ func TestFreeze(t *testing.T) {
 		return nil
 	})
 	m.asked()
-	mended(t, f)
+	reverted(t, f)
 	same(t, "asked", m.asked(), []string{"continued az1/etcd", "continued az1/edge"})
 	if after := m.ask("az1/edge"); after != before {
 		t.Errorf("it was %s, now %s", before, after)
 	}
-	same(t, "serving after mending", m.serving(), m.names)
+	same(t, "serving after reverting", m.serving(), m.names)
 }
 
 // TestFreezeInPart: only what was frozen is let go on, and what was killed
@@ -151,19 +151,19 @@ func TestFreezeInPart(t *testing.T) {
 	m := zonesOfParts(t)
 	m.fail["stopped (signal) az1/etcd"] = errors.New("not permitted")
 	f := create(t, Spec{Kind: "freeze", Parts: []string{"az1/*"}}, m)
-	if err := f.Break(limited(t)); !errors.Is(err, m.fail["stopped (signal) az1/etcd"]) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, m.fail["stopped (signal) az1/etcd"]) {
+		t.Errorf("inject: %v", err)
 	}
 	m.asked()
 	if err := m.parts["az1/edge"].command.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	<-m.parts["az1/edge"].ended
-	mended(t, f)
+	reverted(t, f)
 	same(t, "asked", m.asked(), []string{"continued az1/edge"})
 }
 
-// TestRestart: other processes, at the same addresses; nothing to mend.
+// TestRestart: other processes, at the same addresses; nothing to revert.
 func TestRestart(t *testing.T) {
 	m := zonesOfParts(t)
 	before := m.ask("az1/edge")
@@ -175,17 +175,17 @@ func TestRestart(t *testing.T) {
 	asked := m.asked()
 	slices.Sort(asked[2:]) // they start together
 	same(t, "asked", asked, []string{"terminated az1/edge", "terminated az1/etcd", "start az1/edge", "start az1/etcd"})
-	mended(t, f)
-	same(t, "asked to mend", m.asked(), nil)
+	reverted(t, f)
+	same(t, "asked to revert", m.asked(), nil)
 }
 
-// TestRestartCutShort: told to stop while it is down, Mend brings it back.
+// TestRestartCutShort: told to stop while it is down, Revert brings it back.
 func TestRestartCutShort(t *testing.T) {
 	m := zonesOfParts(t)
 	f := create(t, Spec{Kind: "restart", Parts: []string{"az1/edge"}, Delay: time.Minute}, m)
 	ctx, cancel := context.WithCancel(limited(t))
 	ended := make(chan error)
-	go func() { ended <- f.Break(ctx) }()
+	go func() { ended <- f.Inject(ctx) }()
 	eventually(t, "az1/edge is down", func() error {
 		if m.ask("az1/edge") != "" {
 			return errors.New("it serves")
@@ -194,9 +194,9 @@ func TestRestartCutShort(t *testing.T) {
 	})
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("break: %v", err)
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	same(t, "serving", m.serving(), m.names)
 }
 
@@ -232,8 +232,8 @@ func TestRollingUpgrade(t *testing.T) {
 		"binary az1/edge other", "terminated az1/edge", "start az1/edge",
 		"binary az2/edge other", "terminated az2/edge", "start az2/edge",
 	})
-	mended(t, f)
-	same(t, "asked to mend", m.asked(), []string{
+	reverted(t, f)
+	same(t, "asked to revert", m.asked(), []string{
 		"binary az2/edge .", "terminated az2/edge", "start az2/edge",
 		"binary az1/edge .", "terminated az1/edge", "start az1/edge",
 	})
@@ -252,7 +252,7 @@ func TestRollingUpgradeCrashes(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-m.parts["az2/edge"].ended
-	mended(t, f)
+	reverted(t, f)
 	if said := m.ask("az2/edge"); !strings.HasPrefix(said, os.Args[0]+" ") {
 		t.Errorf("az2/edge is %s", said)
 	}
@@ -262,8 +262,8 @@ func TestRollingUpgradeCrashes(t *testing.T) {
 // is rolled back; so is one that could not even begin.
 func TestRollingUpgradeFails(t *testing.T) {
 	for _, test := range []struct {
-		fails string
-		mends []string
+		fails   string
+		reverts []string
 	}{
 		{"start az1/edge", []string{"binary az1/edge .", "start az1/edge"}},
 		{"terminated az1/edge", []string{"binary az1/edge ."}},
@@ -274,13 +274,13 @@ func TestRollingUpgradeFails(t *testing.T) {
 			m := zonesOfParts(t)
 			m.fail[test.fails] = errors.New("refused")
 			f := create(t, Spec{Kind: "rolling-upgrade", Binary: otherProgram(t)}, m)
-			if err := f.Break(limited(t)); !errors.Is(err, m.fail[test.fails]) {
-				t.Errorf("break: %v", err)
+			if err := f.Inject(limited(t)); !errors.Is(err, m.fail[test.fails]) {
+				t.Errorf("inject: %v", err)
 			}
 			m.fail = nil
 			m.asked()
-			mended(t, f)
-			same(t, "asked to mend", m.asked(), test.mends)
+			reverted(t, f)
+			same(t, "asked to revert", m.asked(), test.reverts)
 			same(t, "serving", m.serving(), m.names)
 			if said := m.ask("az1/edge"); !strings.HasPrefix(said, os.Args[0]+" ") {
 				t.Errorf("az1/edge is %s", said)

@@ -26,7 +26,7 @@ const (
 )
 
 // newRegistrationStorm registers count instances, rate a second, with edges in
-// turn, and keeps sending their heartbeats. Mended, it deregisters them. The
+// turn, and keeps sending their heartbeats. Reverted, it deregisters them. The
 // storm goes on while edges refuse or are slow, which is its point; only when
 // the first registration of a zone fails, it does not break out.
 func newRegistrationStorm(spec Spec, target any) (Fault, error) {
@@ -104,7 +104,7 @@ func (s *storm) start(ctx context.Context, rate int64) error {
 		}
 		s.registered.Add(1)
 	}
-	// It blows until it is mended, not until Break's caller ends ctx.
+	// It blows until it is reverted, not until Inject's caller ends ctx.
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	began := time.Now()
 	for w := range stormWorkers {

@@ -6,7 +6,7 @@ import (
 )
 
 // newRestart ends processes as an operator does, and starts them again after
-// a delay; only where that fails is there anything to mend.
+// a delay; only where that fails is there anything to revert.
 func newRestart(spec Spec, target any) (Fault, error) {
 	processes, matched, err := parts(spec.Parts, target)
 	if err != nil {

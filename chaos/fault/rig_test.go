@@ -281,16 +281,16 @@ func create(t testing.TB, spec Spec, target any) Fault {
 
 func broken(t testing.TB, f Fault) {
 	t.Helper()
-	if err := f.Break(limited(t)); err != nil {
+	if err := f.Inject(limited(t)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// mended mends twice: the second time there is nothing to undo.
-func mended(t testing.TB, f Fault) {
+// reverted reverts twice: the second time there is nothing to undo.
+func reverted(t testing.TB, f Fault) {
 	t.Helper()
 	for range 2 {
-		if err := f.Mend(limited(t)); err != nil {
+		if err := f.Revert(limited(t)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // newRollingUpgrade lets one edge after another end as an operator ends it,
 // starts another version of the program in its place, waits until that is ready,
-// and for spec's delay before the next. Mended, they are rolled back likewise,
+// and for spec's delay before the next. Reverted, they are rolled back likewise,
 // the last first.
 func newRollingUpgrade(spec Spec, target any) (Fault, error) {
 	patterns := spec.Parts

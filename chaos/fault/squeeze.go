@@ -32,7 +32,7 @@ type squeeze struct {
 }
 
 // squeezing moves the processes that spec names into cgroups of their own,
-// limited, and back when it is mended.
+// limited, and back when it is reverted.
 func squeezing(what string, spec *Spec, target any, s *squeeze) (Fault, error) {
 	_, matched, err := parts(spec.Parts, target)
 	if err != nil {
@@ -193,7 +193,7 @@ func (s *squeeze) apply(u *undo, pid int, name string) error {
 	return nil
 }
 
-// sweep removes the cgroups of drills that were killed before they could mend.
+// sweep removes the cgroups of drills that were killed before they could revert.
 // One that has processes in it stays: the kernel sees to that.
 func sweep(parent string) {
 	entries, err := os.ReadDir(parent)

@@ -36,7 +36,7 @@ func leftovers(t *testing.T, s *squeeze) []string {
 }
 
 // TestSqueeze: real processes in real cgroups. The limit is what the kernel
-// says it is; mended, the processes are where they were, those that ended are
+// says it is; reverted, the processes are where they were, those that ended are
 // no trouble, and the cgroups are gone.
 func TestSqueeze(t *testing.T) {
 	for _, test := range []struct {
@@ -94,7 +94,7 @@ func TestSqueeze(t *testing.T) {
 			if now := membership(t, m.parts["az1/etcd"].command.Process.Pid); now != before["az1/etcd"] {
 				t.Errorf("az1/etcd was moved to %s", now)
 			}
-			mended(t, f)
+			reverted(t, f)
 			if found := leftovers(t, s); len(found) > 0 {
 				t.Errorf("left over: %v", found)
 			}
@@ -109,7 +109,7 @@ func TestSqueeze(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-m.parts["az1/edge"].ended
-			mended(t, f)
+			reverted(t, f)
 			if found := leftovers(t, s); len(found) > 0 {
 				t.Errorf("left over after a death: %v", found)
 			}
@@ -132,7 +132,7 @@ func TestSqueezeKills(t *testing.T) {
 		t.Error("it lives")
 	}
 	same(t, "serving", m.serving(), []string{"az2/edge"})
-	mended(t, f)
+	reverted(t, f)
 	if found := leftovers(t, &squeeze{controller: "memory"}); len(found) > 0 {
 		t.Errorf("left over: %v", found)
 	}
@@ -168,7 +168,7 @@ func TestSqueezeSweeps(t *testing.T) {
 	if _, err := os.Stat(group(living)); err != nil {
 		t.Errorf("the living one's: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 }
 
 // TestSqueezeInPart: the one that could not be squeezed is named, the other
@@ -178,10 +178,10 @@ func TestSqueezeInPart(t *testing.T) {
 	m.fail["pid az2/edge"] = errors.New("it has ended")
 	before := membership(t, m.parts["az1/edge"].command.Process.Pid)
 	f := create(t, Spec{Kind: "cpu-squeeze", Parts: []string{"*/edge"}, CPU: 50}, m)
-	if err := f.Break(limited(t)); !errors.Is(err, m.fail["pid az2/edge"]) {
-		t.Errorf("break: %v", err)
+	if err := f.Inject(limited(t)); !errors.Is(err, m.fail["pid az2/edge"]) {
+		t.Errorf("inject: %v", err)
 	}
-	mended(t, f)
+	reverted(t, f)
 	if now := membership(t, m.parts["az1/edge"].command.Process.Pid); now != before {
 		t.Errorf("az1/edge is in\n%s", now)
 	}

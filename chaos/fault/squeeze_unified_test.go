@@ -45,14 +45,14 @@ func TestSqueezeUnified(t *testing.T) {
 				t.Errorf("its home is %+v, %v", found, err)
 			}
 			squeezed(t, s, pid)
-			if err := errors.Join(moveAll(own, h.own), removeGroup(limited(t), own), removeGroup(limited(t), above), u.mend(limited(t))); err != nil {
+			if err := errors.Join(moveAll(own, h.own), removeGroup(limited(t), own), removeGroup(limited(t), above), u.revert(limited(t))); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 }
 
-// squeezed squeezes a process and mends it.
+// squeezed squeezes a process and reverts it.
 func squeezed(t *testing.T, s *squeeze, pid int) {
 	t.Helper()
 	h, err := s.home(pid)
@@ -83,8 +83,8 @@ func squeezed(t *testing.T, s *squeeze, pid int) {
 	if err := s.apply(&u, pid, filepath.Base(group)+"-again"); !errors.Is(err, ErrUnsupported) {
 		t.Errorf("squeezed twice: %v", err)
 	}
-	if err := u.mend(limited(t)); err != nil {
-		t.Errorf("mend: %v", err)
+	if err := u.revert(limited(t)); err != nil {
+		t.Errorf("revert: %v", err)
 	}
 	if now := membership(t, pid); now != before {
 		t.Errorf("it is in\n%s\nwas in\n%s", now, before)

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// undo is what Break has done so far, as steps that take it back.
+// undo is what Inject has done so far, as steps that take it back.
 type undo struct {
 	steps []step
 }
@@ -21,8 +21,8 @@ func (u *undo) push(what string, run func(ctx context.Context) error) {
 	u.steps = append(u.steps, step{what, run})
 }
 
-// mend runs the steps from the last to the first, and keeps those that fail.
-func (u *undo) mend(ctx context.Context) error {
+// revert runs the steps from the last to the first, and keeps those that fail.
+func (u *undo) revert(ctx context.Context) error {
 	var failed []step
 	var errs []error
 	for _, s := range slices.Backward(u.steps) {
@@ -49,19 +49,19 @@ var _ Fault = (*plan)(nil)
 
 func (p *plan) String() string { return p.what }
 
-func (p *plan) Break(ctx context.Context) error {
+func (p *plan) Inject(ctx context.Context) error {
 	if len(p.undo.steps) > 0 {
 		return fmt.Errorf("%s: it is broken already", p.what)
 	}
 	if err := p.do(ctx, &p.undo); err != nil {
-		return fmt.Errorf("break: %s: %w", p.what, err)
+		return fmt.Errorf("inject: %s: %w", p.what, err)
 	}
 	return nil
 }
 
-func (p *plan) Mend(ctx context.Context) error {
-	if err := p.undo.mend(ctx); err != nil {
-		return fmt.Errorf("mend: %s: %w", p.what, err)
+func (p *plan) Revert(ctx context.Context) error {
+	if err := p.undo.revert(ctx); err != nil {
+		return fmt.Errorf("revert: %s: %w", p.what, err)
 	}
 	return nil
 }

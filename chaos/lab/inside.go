@@ -104,8 +104,8 @@ func (l *Lab) etcdStatus(ctx context.Context, p *part) (_ *clientv3.StatusRespon
 }
 
 // Behave has an instance of the sample service answer errorPercent of its
-// requests 503, and all of them late by delay, up to 1 min; 0 and 0 mend it. A
-// restart mends it as well.
+// requests 503, and all of them late by delay, up to 1 min; 0 and 0 revert it. A
+// restart reverts it as well.
 func (l *Lab) Behave(ctx context.Context, name string, errorPercent int, delay time.Duration) error {
 	p, err := l.part(name)
 	if err != nil {

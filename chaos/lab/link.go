@@ -64,7 +64,7 @@ func (l *Lab) BlockPort(from, to string, port int, on bool) error {
 	})
 }
 
-// Lose drops packets at random, percent of 100; 0 mends.
+// Lose drops packets at random, percent of 100; 0 reverts.
 func (l *Lab) Lose(from, to string, percent int) error {
 	return l.change(from, to, func(s *link) error {
 		if percent < 0 || percent > 100 {
@@ -77,7 +77,7 @@ func (l *Lab) Lose(from, to string, percent int) error {
 
 // Slow delays each packet, up to 1 min, and paces them to bytesPerSecond, from
 // 1000; 0 is no limit. Packets beyond a queue of 1000 are dropped, as by
-// tc-netem. 0 and 0 mend.
+// tc-netem. 0 and 0 revert.
 func (l *Lab) Slow(from, to string, delay time.Duration, bytesPerSecond int64) error {
 	return l.change(from, to, func(s *link) error {
 		if delay < 0 || delay > time.Minute {
@@ -165,7 +165,7 @@ func (n *network) change(way pair, edit func(*link) error) error {
 		}
 		if want.slow() != now.slow() {
 			// Only what comes from the node itself: what the relay gives back
-			// does not, and what is in it when the link is mended still leaves
+			// does not, and what is in it when the link is reverted still leaves
 			// it in time.
 			detour := rule{flow: addresses, input: way.from, table: relayTable, priority: relayPriority}
 			if err := n.rules.set(want.slow(), detour); err != nil {

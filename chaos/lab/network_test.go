@@ -352,14 +352,14 @@ func transfer(t *testing.T, l *Lab, size int) int64 {
 	return <-received
 }
 
-// TestImpaired: what the lab remembers is no evidence. Somebody else mends each
+// TestImpaired: what the lab remembers is no evidence. Somebody else reverts each
 // fault behind its back.
 func TestImpaired(t *testing.T) {
 	unfilter := []string{"nft", "flush", "table", "ip", filterTable}
 	for name, c := range map[string]struct {
-		cut  func(*Lab) error
-		mend []string
-		says string
+		cut    func(*Lab) error
+		revert []string
+		says   string
 	}{
 		"blocked": {
 			func(l *Lab) error { return l.Block("az1", "az2", true) },
@@ -377,10 +377,10 @@ func TestImpaired(t *testing.T) {
 			l := wired(t)
 			done(t, c.cut(l))
 			done(t, l.Impaired(t.Context(), "az1", "az2"))
-			_, err := l.network.ask(t.Context(), c.mend[0], c.mend[1:]...)
+			_, err := l.network.ask(t.Context(), c.revert[0], c.revert[1:]...)
 			done(t, err)
 			if err := l.Impaired(t.Context(), "az1", "az2"); err == nil || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("mended by somebody else: %v, want %q", err, c.says)
+				t.Errorf("reverted by somebody else: %v, want %q", err, c.says)
 			}
 		})
 	}

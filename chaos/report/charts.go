@@ -11,7 +11,7 @@ import (
 type fault struct {
 	Mark
 	Number       int
-	begun, until time.Duration // until it was mended, or the run ended
+	begun, until time.Duration // until it was reverted, or the run ended
 	first        *Detection
 	recovery     *Recovery
 }
@@ -23,8 +23,8 @@ func (r *Run) faults() []fault {
 	end := r.end()
 	for n := range r.Faults {
 		f := fault{Mark: r.Faults[n], Number: n + 1, begun: r.Faults[n].Begun, until: end}
-		if f.Mended > 0 {
-			f.until = max(f.begun, f.Mended)
+		if f.Reverted > 0 {
+			f.until = max(f.begun, f.Reverted)
 		}
 		before := f.until
 		for m := range r.Faults {

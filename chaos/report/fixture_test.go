@@ -23,8 +23,8 @@ func azLoss() *Run {
 			{"premature standby", "0", "0", true},
 		},
 		Faults: []Mark{
-			{Fault: "kill az1/edge, az1/etcd, az1/consul, az1/user-service v1, az1/user-service v2-beta", Begun: 10 * time.Second, Broken: 10*time.Second + 12*ms, Mended: 20 * time.Second},
-			{Fault: "40% errors: az3/user-service v1", Begun: 24 * time.Second, Broken: 24*time.Second + 4*ms, Mended: 27 * time.Second},
+			{Fault: "kill az1/edge, az1/etcd, az1/consul, az1/user-service v1, az1/user-service v2-beta", Begun: 10 * time.Second, Injected: 10*time.Second + 12*ms, Reverted: 20 * time.Second},
+			{Fault: "40% errors: az3/user-service v1", Begun: 24 * time.Second, Injected: 24*time.Second + 4*ms, Reverted: 27 * time.Second},
 		},
 		Detections: []Detection{
 			{10*time.Second + 38*ms, "requests", "az2", "az1", "zone az1 demoted"},

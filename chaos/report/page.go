@@ -48,9 +48,9 @@ type page struct {
 type card struct{ Name, Value, Note string }
 
 type faultRow struct {
-	Number                       int
-	Fault, Begun, Broken, Mended string
-	First, Error                 string
+	Number                         int
+	Fault, Begun, Broken, Reverted string
+	First, Error                   string
 }
 
 type signRow struct{ At, By, Edge, Of, What string }
@@ -236,9 +236,9 @@ func (r *Run) reasons() []card {
 }
 
 func (f *fault) row() faultRow {
-	row := faultRow{Number: f.Number, Fault: f.Fault, Begun: seconds(f.Begun), Broken: after(f.Broken, f.Begun), Mended: "no", First: "nobody", Error: f.Error}
-	if f.Mended > 0 {
-		row.Mended = seconds(f.Mended)
+	row := faultRow{Number: f.Number, Fault: f.Fault, Begun: seconds(f.Begun), Broken: after(f.Injected, f.Begun), Reverted: "no", First: "nobody", Error: f.Error}
+	if f.Reverted > 0 {
+		row.Reverted = seconds(f.Reverted)
 	}
 	if f.first != nil {
 		row.First = fmt.Sprintf("%s, after %s", f.first.By, span(f.first.At-f.begun))

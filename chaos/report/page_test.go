@@ -133,7 +133,7 @@ func TestPageFails(t *testing.T) {
 	run := azLoss()
 	run.Verdict, run.Reason = Failed, "az2 did not come back"
 	run.Checks[0] = Check{"recovery in band", "at most 1 s", "7.10 s", false}
-	run.Faults[0].Mended, run.Faults[0].Error = 0, "start az1/etcd: exit status 1"
+	run.Faults[0].Reverted, run.Faults[0].Error = 0, "start az1/etcd: exit status 1"
 	run.Recoveries[0].Found = false
 	run.Detections = nil
 	run.NotJudged = []string{"recovery by DNS: the target has no DNS"}
@@ -256,12 +256,12 @@ func TestHoles(t *testing.T) {
 }
 
 // TestFaultsAndSigns: a sign belongs to the fault before it, not to one that
-// is mended or to the next.
+// is reverted or to the next.
 func TestFaultsAndSigns(t *testing.T) {
 	run := &Run{
 		Drill: "d", Load: Load{Duration: 10 * time.Second},
 		Faults: []Mark{
-			{Fault: "a", Begun: time.Second, Mended: 2 * time.Second}, {Fault: "b", Begun: 3 * time.Second, Mended: 9 * time.Second},
+			{Fault: "a", Begun: time.Second, Reverted: 2 * time.Second}, {Fault: "b", Begun: 3 * time.Second, Reverted: 9 * time.Second},
 			{Fault: "c", Begun: 5 * time.Second}, {Fault: "d", Begun: 5*time.Second + 20*ms},
 		},
 		Detections: []Detection{

@@ -22,7 +22,7 @@ type Live struct {
 	Rate        float64 // requests/s of late
 	P50, P99    time.Duration
 	Lost, Wrong int
-	Broken      []string // the faults that are broken now
+	Faults      []string // the faults that are broken now
 }
 
 // Progress tells how a run goes on: on a terminal in one line that changes,
@@ -44,8 +44,8 @@ func (p *Progress) Update(live Live) {
 	defer p.mu.Unlock()
 	line := fmt.Sprintf("%5.1f/%.0f s  %.0f/s  p50 %s  p99 %s  lost %s  wrong %s", live.Elapsed.Seconds(), live.Of.Seconds(),
 		live.Rate, span(live.P50), span(live.P99), count(live.Lost), count(live.Wrong))
-	if len(live.Broken) > 0 {
-		line += "  | " + plain(strings.Join(live.Broken, ", "))
+	if len(live.Faults) > 0 {
+		line += "  | " + plain(strings.Join(live.Faults, ", "))
 	}
 	if !p.tty {
 		if live.Elapsed >= p.next {

@@ -30,7 +30,7 @@ const (
 	Passed  Outcome = "passed"
 	Failed  Outcome = "failed"  // a check did not hold
 	Aborted Outcome = "aborted" // stopped before its end: Ctrl-C, or the error budget burned
-	Broken  Outcome = "broken"  // could not be run, or could not be mended
+	Broken  Outcome = "broken"  // could not be run, or could not be reverted
 )
 
 // Run is one run of a drill. Offsets are nanoseconds since its load began.
@@ -91,13 +91,13 @@ type Bucket struct {
 	Late     time.Duration  `json:"late_ns,omitempty"` // how late the load generator itself sent, at most
 }
 
-// Mark is a fault on the time line. A zero Broken or Mended has not happened.
+// Mark is a fault on the time line. A zero Broken or Reverted has not happened.
 type Mark struct {
-	Fault  string        `json:"fault"`
-	Begun  time.Duration `json:"begun_ns"`            // breaking began
-	Broken time.Duration `json:"broken_ns,omitempty"` // it was broken
-	Mended time.Duration `json:"mended_ns,omitempty"` // it was mended
-	Error  string        `json:"error,omitempty"`     // of breaking or mending, or that it had no effect
+	Fault    string        `json:"fault"`
+	Begun    time.Duration `json:"begun_ns"`            // breaking began
+	Injected time.Duration `json:"broken_ns,omitempty"` // it was broken
+	Reverted time.Duration `json:"mended_ns,omitempty"` // it was reverted
+	Error    string        `json:"error,omitempty"`     // of breaking or reverting, or that it had no effect
 }
 
 // Detection is a sign that somebody noticed a fault.
@@ -201,7 +201,7 @@ func (r *Run) validate() error {
 		}
 	}
 	for n := range r.Faults {
-		times = append(times, r.Faults[n].Begun, r.Faults[n].Broken, r.Faults[n].Mended)
+		times = append(times, r.Faults[n].Begun, r.Faults[n].Injected, r.Faults[n].Reverted)
 	}
 	for n := range r.Detections {
 		times = append(times, r.Detections[n].At)

@@ -43,7 +43,7 @@ func (r *Run) end() time.Duration {
 		end = max(end, r.Buckets[n].Start+BucketWidth)
 	}
 	for n := range r.Faults {
-		end = max(end, r.Faults[n].Begun, r.Faults[n].Broken)
+		end = max(end, r.Faults[n].Begun, r.Faults[n].Injected)
 	}
 	return end
 }

@@ -27,8 +27,8 @@ func TestVerdict(t *testing.T) {
 	failed := azLoss()
 	failed.Verdict, failed.Checks[2].OK, failed.Recoveries[1].Found = Failed, false, false
 	quiet := &Run{Drill: "etcd-outage", Target: "dev", Verdict: Passed, NotJudged: []string{"a: no DNS", "b: no DNS"}}
-	aborted := &Run{Drill: "az-loss", Target: "prod\x1b[2J", Verdict: Aborted, Reason: "the error budget is burned\nmend: no\r"}
-	broken := &Run{Drill: "az-loss", Target: "prod", Verdict: Broken, Reason: "NOT MENDED: az1", Checks: []Check{{Name: "lost", Measured: "1", Goal: "0"}}}
+	aborted := &Run{Drill: "az-loss", Target: "prod\x1b[2J", Verdict: Aborted, Reason: "the error budget is burned\nrevert: no\r"}
+	broken := &Run{Drill: "az-loss", Target: "prod", Verdict: Broken, Reason: "NOT REVERTED: az1", Checks: []Check{{Name: "lost", Measured: "1", Goal: "0"}}}
 	for _, test := range []struct {
 		run  *Run
 		want string
@@ -38,8 +38,8 @@ func TestVerdict(t *testing.T) {
 		{failed, "failed: az-loss on lab: not recovered; lost 1 of 44,000 idempotent requests (0.002%), wrong version 0, premature standby 0; " +
 			"missed: idempotent requests lost is 0.002%, goal at most 0.01%"},
 		{quiet, "passed: etcd-outage on dev: nothing to recover from; lost 0 of 0 idempotent requests (none sent), wrong version 0, premature standby 0; not judged: a: no DNS, b: no DNS"},
-		{aborted, "aborted: az-loss on prod\uFFFD[2J: the error budget is burned; mend: no"},
-		{broken, "broken: az-loss on prod: NOT MENDED: az1; missed: lost is 1, goal 0"},
+		{aborted, "aborted: az-loss on prod\uFFFD[2J: the error budget is burned; revert: no"},
+		{broken, "broken: az-loss on prod: NOT REVERTED: az1; missed: lost is 1, goal 0"},
 	} {
 		if found := Verdict(test.run); found != test.want {
 			t.Errorf("%s\nwant\n%s", found, test.want)
@@ -132,7 +132,7 @@ func TestSpread(t *testing.T) {
 func TestProgress(t *testing.T) {
 	live := Live{Elapsed: 1200 * ms, Of: 30 * time.Second, Rate: 1998.4, P50: 900 * time.Microsecond, P99: 8 * ms}
 	later := live
-	later.Elapsed, later.Lost, later.Broken = 5100*ms, 1234, []string{"kill az1/edge, az1/etcd", "evil\r\x1b[2J"}
+	later.Elapsed, later.Lost, later.Faults = 5100*ms, 1234, []string{"kill az1/edge, az1/etcd", "evil\r\x1b[2J"}
 	for name, tty := range map[string]bool{"progress.txt": false, "progress.tty": true} {
 		var out bytes.Buffer
 		p := NewProgress(&out, tty)

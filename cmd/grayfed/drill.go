@@ -30,9 +30,9 @@ const (
 func newDrillCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "drill",
-		Short: "Break things under load, measure, and pass or fail",
+		Short: "Inject things under load, measure, and pass or fail",
 		Long: `A drill sees that a federation is in its steady state, puts it under load,
-breaks parts of it on a time line, mends them whatever happens, and judges what
+breaks parts of it on a time line, reverts them whatever happens, and judges what
 clients felt, and whether the steady state holds again.
 
 Exit codes of run: 0 passed, 1 failed, 2 called the wrong way, 3 could not be
@@ -107,7 +107,7 @@ func newDrillRunCommand() *cobra.Command {
   lab    three zones as network namespaces, started for it; needs root
   FILE   a real deployment, as a YAML file describes it
 
-Ctrl-C mends what is broken and ends it. A target file:
+Ctrl-C reverts what is broken and ends it. A target file:
 
   name: staging
   edges:    # zone is the name that drills have for it
@@ -122,7 +122,7 @@ Ctrl-C mends what is broken and ends it. A target file:
     version_header: X-Version
     zone_header: X-Zone
   faults:   # by kind, with $GRAYFED_FAULT_PARTS, _FROM, _TO, _ZONES and so on
-    kill: {break: [./kill.sh], mend: [./start.sh], timeout: 1m}`,
+    kill: {inject: [./kill.sh], revert: [./start.sh], timeout: 1m}`,
 		Example: `  grayfed drill run subset-crash
   grayfed drill run az-loss --target lab --dry-run
   grayfed drill run edge-kill --target staging.yaml --runs 3 --out reports`,
@@ -200,7 +200,7 @@ func (r *drillRun) run(cmd *cobra.Command, name string) error {
 			return exitError{exitNotRun, fmt.Errorf("folder for reports: %w", err)}
 		}
 	}
-	ctx, ignore := mendFirst(cmd)
+	ctx, ignore := revertFirst(cmd)
 	defer ignore()
 	options.Progress = report.NewProgress(cmd.ErrOrStderr(), terminal(cmd.ErrOrStderr()))
 	options.Done = func(run *report.Run) error { return r.save(cmd, run) }
@@ -277,9 +277,9 @@ func (r *drillRun) plan(options chaos.Options, own string) (string, error) {
 	return chaos.Plan(options)
 }
 
-// mendFirst lets nothing end or suspend the program while something may be
+// revertFirst lets nothing end or suspend the program while something may be
 // broken: not a second Ctrl-C, nor Ctrl-Z, nor a terminal or a pipe that is gone.
-func mendFirst(cmd *cobra.Command) (context.Context, func()) {
+func revertFirst(cmd *cobra.Command) (context.Context, func()) {
 	ctx, hangUp := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
 	heard := make(chan os.Signal, 8)
 	signal.Notify(heard, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE, syscall.SIGTSTP)
@@ -292,9 +292,9 @@ func mendFirst(cmd *cobra.Command) (context.Context, func()) {
 				switch s {
 				case syscall.SIGPIPE:
 				case syscall.SIGTSTP:
-					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nnot suspended: what is broken would stay so; Ctrl-C mends it and ends the drill")
+					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nnot suspended: what is broken would stay so; Ctrl-C reverts it and ends the drill")
 				default:
-					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nstopping: what is broken is mended first")
+					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nstopping: what is broken is reverted first")
 				}
 			case <-done:
 				return

@@ -65,14 +65,14 @@ func TestDrillIsRefused(t *testing.T) {
 	nobody := writeFile(t, "target.yaml", `name: nobody
 edges: [{zone: az1, data: "http://127.0.0.1:1", admin: "http://127.0.0.1:1"}]
 request: {path: /, baseline: v1, permissive: {tag: a, version: b}, strict: {tag: c, version: b}}
-faults: {kill: {break: ["touch", "/nonexistent"], mend: ["true"]}}
+faults: {kill: {inject: ["touch", "/nonexistent"], revert: ["true"]}}
 `)
 	keyless := writeFile(t, "keyless.yaml", `name: nobody
 edges:
   - {zone: az1, data: "http://127.0.0.1:1", admin: "https://127.0.0.1:1", ca_file: none.pem}
   - {zone: az2, data: "http://127.0.0.1:1", admin: "http://127.0.0.1:1", token_file: none}
 request: {path: /, baseline: v1, permissive: {tag: a, version: b}, strict: {tag: c, version: b}}
-faults: {kill: {break: ["true"], mend: ["true"]}}
+faults: {kill: {inject: ["true"], revert: ["true"]}}
 `)
 	drill := shortDrill(t, `{at: 1s, do: [{kind: kill, parts: ["az1/edge"]}]}`, "")
 	for _, c := range []struct {
@@ -120,7 +120,7 @@ func TestDrillDryRun(t *testing.T) {
 	if _, err := os.Stat(out); err == nil {
 		t.Error("it makes the folder for reports")
 	}
-	for _, words := range []string{"target  dev: az1, az2, az3", "break kill az1/edge", "50 requests/s for 14s, 700 in all",
+	for _, words := range []string{"target  dev: az1, az2, az3", "inject kill az1/edge", "50 requests/s for 14s, 700 in all",
 		"must    steady state again: within 3m0s", "not judged: recovery by DNS: the target has no DNS"} {
 		if got.code != 0 || !strings.Contains(got.stdout, words) {
 			t.Errorf("exit code %d, %q is not in\n%s%s", got.code, words, got.stdout, got.stderr)
@@ -167,7 +167,7 @@ func TestDrillDev(t *testing.T) {
 		t.Errorf("%s %s: schema %d, %+v", r.Verdict, r.Reason, r.Schema, r.Totals)
 	}
 	for _, mark := range r.Faults {
-		if mark.Mended == 0 || mark.Error != "" {
+		if mark.Reverted == 0 || mark.Error != "" {
 			t.Errorf("%+v", mark)
 		}
 	}
@@ -209,7 +209,7 @@ func TestDrillLab(t *testing.T) {
 }
 
 // deployment describes a running dev as a real deployment, with commands for
-// its faults: kind, break and mend.
+// its faults: kind, inject and revert.
 func deployment(t *testing.T, d *dev, faults ...string) string {
 	t.Helper()
 	var text strings.Builder
@@ -220,13 +220,13 @@ func deployment(t *testing.T, d *dev, faults ...string) string {
 	text.WriteString("request:\n  path: /api/v1/users/42\n  baseline: v1\n" +
 		"  permissive: {tag: v2-beta, version: v2-beta}\n  strict: {tag: v2-beta, version: v2-beta}\nfaults:\n")
 	for n := 0; n+2 < len(faults); n += 3 {
-		fmt.Fprintf(&text, "  %s: {break: [sh, -c, %s], mend: [sh, -c, %s]}\n", faults[n], strconv.Quote(faults[n+1]), strconv.Quote(faults[n+2]))
+		fmt.Fprintf(&text, "  %s: {inject: [sh, -c, %s], revert: [sh, -c, %s]}\n", faults[n], strconv.Quote(faults[n+1]), strconv.Quote(faults[n+2]))
 	}
 	return writeFile(t, "deployment.yaml", text.String())
 }
 
 // TestDrillDeployment: the commands of a target file kill and start real
-// processes; an error budget and Ctrl-C end a drill with everything mended.
+// processes; an error budget and Ctrl-C end a drill with everything reverted.
 func TestDrillDeployment(t *testing.T) {
 	t.Parallel()
 	d := startDev(t)
@@ -334,7 +334,7 @@ func drillStops(t *testing.T, d *dev, s syscall.Signal) {
 		}
 		time.Sleep(50 * time.Millisecond) // two of one kind at once are one
 	}
-	// Once all is mended, it may die of telling nobody.
+	// Once all is reverted, it may die of telling nobody.
 	_ = command.Wait()
 	if status, ok := command.ProcessState.Sys().(syscall.WaitStatus); !ok || status.ExitStatus() != exitNotRun && status.Signal() != syscall.SIGPIPE {
 		t.Errorf("%s: it ended by %s", s, command.ProcessState)

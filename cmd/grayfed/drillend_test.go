@@ -20,14 +20,14 @@ import (
 type marker struct{ file string }
 
 func (m marker) Write(text []byte) (int, error) {
-	if strings.Contains(string(text), "break: ") {
+	if strings.Contains(string(text), "inject: ") {
 		return len(text), os.WriteFile(m.file, nil, 0o600)
 	}
 	return len(text), nil
 }
 
 // TestDrillLabEnds: a lab that ends by itself while something is broken in it
-// leaves nothing to be mended by hand, and the run says why it ended.
+// leaves nothing to be reverted by hand, and the run says why it ended.
 func TestDrillLabEnds(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -60,7 +60,7 @@ exec %[1]s "$@"
 	if err == nil || !strings.Contains(err.Error(), "az2/user-service v2-beta ended by itself") || len(runs) != 1 {
 		t.Fatalf("%d runs, %v", len(runs), err)
 	}
-	if r := runs[0]; r.Verdict != report.Broken || strings.Contains(r.Reason, "NOT MENDED") ||
+	if r := runs[0]; r.Verdict != report.Broken || strings.Contains(r.Reason, "NOT REVERTED") ||
 		!strings.Contains(r.Reason, "the target has ended") || !strings.Contains(r.Reason, "az2/user-service v2-beta ended by itself") {
 		t.Errorf("%s: %s", r.Verdict, r.Reason)
 	}

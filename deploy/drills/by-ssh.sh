@@ -1,21 +1,21 @@
 #!/bin/sh
-# Breaks and mends, over ssh as root, what a drill asks for: by-ssh.sh break or
-# by-ssh.sh mend, with the fault in GRAYFED_FAULT_*. By hand, by-ssh.sh mend
-# without them mends all that drills have left. The file machines says what is
-# where. All that is broken mends itself after 15 minutes, even when the drill
-# and the machine that it ran on are gone. Mending what is not broken is no
+# Breaks and reverts, over ssh as root, what a drill asks for: by-ssh.sh inject or
+# by-ssh.sh revert, with the fault in GRAYFED_FAULT_*. By hand, by-ssh.sh revert
+# without them reverts all that drills have left. The file machines says what is
+# where. All that is broken reverts itself after 15 minutes, even when the drill
+# and the machine that it ran on are gone. Reverting what is not broken is no
 # error.
 set -eu
 cd "$(dirname "$0")"
 
 usage() {
-  echo "usage: by-ssh.sh break|mend, with the fault in GRAYFED_FAULT_KIND and so on" >&2
+  echo "usage: by-ssh.sh inject|revert, with the fault in GRAYFED_FAULT_KIND and so on" >&2
   exit 2
 }
 
-# refuse WHY: what is not to be broken needs no mending.
+# refuse WHY: what is not to be broken needs no reverting.
 refuse() {
-  [ "$what" = break ] || exit 0
+  [ "$what" = inject ] || exit 0
   echo "nothing was broken: $1" >&2
   exit 1
 }
@@ -23,9 +23,9 @@ refuse() {
 [ $# = 1 ] || usage
 what=$1 kind=${GRAYFED_FAULT_KIND-} meant=${GRAYFED_FAULT_PARTS-}
 case $what:$kind in
-mend:) kind=any meant='*' ;;
-break:) usage ;;
-break:* | mend:*) ;;
+revert:) kind=any meant='*' ;;
+inject:) usage ;;
+inject:* | revert:*) ;;
 *) usage ;;
 esac
 case $kind in
@@ -54,23 +54,23 @@ END
 # on_machine runs there, with WHAT KIND SERVICE HEALTH NEAR: the service's
 # health URL or -, and the addresses that a partition leaves reachable. From
 # before something is broken until it serves again there is a timer
-# drill-SERVICE; the service that it starts mends.
+# drill-SERVICE; the service that it starts reverts.
 on_machine=$(
   cat <<'END'
 main() {
   what=$1 kind=$2 service=$3 health=$4 near=$5
   [ "$kind" != partition ] || service=partition
   case $what:$kind in
-  mend:any) mend_all ;;
-  mend:*) mend ;;
-  break:*)
-    ! systemctl --quiet is-active "drill-$service.timer" || fail "$service is broken already, by a drill that has not mended it"
-    "break_$kind"
+  revert:any) revert_all ;;
+  revert:*) revert ;;
+  inject:*)
+    ! systemctl --quiet is-active "drill-$service.timer" || fail "$service is broken already, by a drill that has not reverted it"
+    "inject_$kind"
     ;;
   esac
 }
 
-# timer COMMANDS: what mends it by and by. They are in a file, since systemd 252
+# timer COMMANDS: what reverts it by and by. They are in a file, since systemd 252
 # spoils semicolons of a transient unit when it reloads.
 timer() {
   echo "$1" >"/run/drill-$service.sh"
@@ -78,7 +78,7 @@ timer() {
 }
 
 # It lets through ssh, loopback and what is near.
-break_partition() {
+inject_partition() {
   command -v nft >/dev/null || fail "nft is not installed"
   timer "nft delete table inet drill 2>/dev/null || ! nft list table inet drill >/dev/null 2>&1"
   ssh=${SSH_CONNECTION##* }
@@ -89,7 +89,7 @@ break_partition() {
   }"
 }
 
-break_kill() {
+inject_kill() {
   serves || fail "not broken, since it does not serve: $(state)"
   # Without the drop-in systemd would start it again at once. It comes last, by
   # its name: one of the operator's may say otherwise.
@@ -106,15 +106,15 @@ break_kill() {
   done
 }
 
-break_freeze() {
+inject_freeze() {
   serves || fail "not broken, since it does not serve: $(state)"
   timer "systemctl kill --signal=CONT $service"
   systemctl kill --signal=STOP "$service"
 }
 
-mend() {
+revert() {
   systemctl --quiet is-active "drill-$service.timer" || return 0
-  systemctl start "drill-$service.service" || fail "drill-$service.service failed, which mends it"
+  systemctl start "drill-$service.service" || fail "drill-$service.service failed, which reverts it"
   end=$(($(date +%s) + 40))
   until [ "$service" = partition ] || serves --fail; do
     [ "$(date +%s)" -lt $end ] || fail "not serving within 40 s: $(state)"
@@ -124,11 +124,11 @@ mend() {
   rm -f "/run/drill-$service.sh"
 }
 
-mend_all() {
+revert_all() {
   failed=0
   for timer in $(systemctl list-units --plain --no-legend 'drill-*.timer' | cut -d ' ' -f 1); do
     service=${timer#drill-} service=${service%.timer}
-    if (mend); then echo "mended $service"; else failed=1; fi
+    if (revert); then echo "reverted $service"; else failed=1; fi
   done
   return "$failed"
 }
@@ -170,8 +170,8 @@ act() {
   esac
   said=$(printf '%s\n' "$on_machine" | ssh -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 -o ServerAliveCountMax=2 \
     "root@$1" sh -s "$what" "$kind" "$2" "$health" "$(near "${3%%/*}")" 2>&1) && failed=0 || failed=$?
-  [ "$what:$failed" != mend:255 ] || said="$said
-no answer: what is broken there mends itself 15 minutes after it was broken"
+  [ "$what:$failed" != revert:255 ] || said="$said
+no answer: what is broken there reverts itself 15 minutes after it was broken"
   [ -z "$said" ] || printf '%s\n' "$said" | sed "s|^|$who: |"
   return "$failed"
 }
@@ -181,7 +181,7 @@ chosen=$(while read -r address service part; do
   case $address in '' | '#'*) continue ;; esac
   ! matches "$part" "$meant" || printf '%s\n' "$address $service $part"
 done <machines)
-if [ "$what" = break ]; then
+if [ "$what" = inject ]; then
   while IFS= read -r pattern; do
     printf '%s\n' "$chosen" | (while read -r _ _ part; do ! matches "$part" "$pattern" || exit 0; done && exit 1) ||
       refuse "the file machines has no $pattern"

@@ -29,10 +29,10 @@ request:
   strict: { tag: v2-strict, version: v2-beta }
   version_header: X-Version # without them, the keys version and zone of a JSON body
   zone_header: X-Zone
-faults: # by kind; break must have broken it when it ends
-  kill: { break: [./by-ssh.sh, break], mend: [./by-ssh.sh, mend], timeout: 1m }
-  freeze: { break: [./by-ssh.sh, break], mend: [./by-ssh.sh, mend], timeout: 1m }
-  partition: { break: [./by-ssh.sh, break], mend: [./by-ssh.sh, mend], timeout: 1m }
-  subset-crash: { break: [./by-ssh.sh, break], mend: [./by-ssh.sh, mend], timeout: 1m }
-  etcd-gone: { break: [./by-ssh.sh, break], mend: [./by-ssh.sh, mend], timeout: 1m }
-  consul-gone: { break: [./by-ssh.sh, break], mend: [./by-ssh.sh, mend], timeout: 1m }
+faults: # by kind; inject must have broken it when it ends
+  kill: { break: [./by-ssh.sh, inject], revert: [./by-ssh.sh, revert], timeout: 1m }
+  freeze: { break: [./by-ssh.sh, inject], revert: [./by-ssh.sh, revert], timeout: 1m }
+  partition: { break: [./by-ssh.sh, inject], revert: [./by-ssh.sh, revert], timeout: 1m }
+  subset-crash: { break: [./by-ssh.sh, inject], revert: [./by-ssh.sh, revert], timeout: 1m }
+  etcd-gone: { break: [./by-ssh.sh, inject], revert: [./by-ssh.sh, revert], timeout: 1m }
+  consul-gone: { break: [./by-ssh.sh, inject], revert: [./by-ssh.sh, revert], timeout: 1m }

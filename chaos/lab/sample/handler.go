@@ -28,7 +28,7 @@ type who struct {
 
 // Behaviour is the body of PUT /chaos: how the instance fails its clients from
 // now on. Its health endpoint stays well, as it does in a grey failure. The
-// zero value mends it.
+// zero value reverts it.
 type Behaviour struct {
 	ErrorPercent int                 `json:"error_percent"` // of requests answered 503; 0 to 100
 	Delay        federation.Duration `json:"delay"`         // before each answer; 0 to 1 min

@@ -104,7 +104,7 @@ func TestBehaviour(t *testing.T) {
 	}
 	behave(`{}`)
 	if n := failures(20); n != 0 {
-		t.Errorf("%d of 20 fail after all was mended", n)
+		t.Errorf("%d of 20 fail after all was reverted", n)
 	}
 }
 
