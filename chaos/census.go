@@ -11,21 +11,21 @@ import (
 // has more is left out: an event of one of its instances is about no known zone.
 const maxListed = 10_000
 
-// census knows in which zone each edge and instance is. Zones have the names
+// zoneIndex knows in which zone each edge and instance is. Zones have the names
 // that the target has for them, which need not be the edges' own.
-type census struct {
+type zoneIndex struct {
 	zones     map[string]string // the target's name by the edges' own
 	edges     map[string]string // zone by edge
-	instances map[resident]string
+	instances map[instanceKey]string
 }
 
-// resident is an instance.
-type resident struct{ service, id string }
+// instanceKey is an instance.
+type instanceKey struct{ service, id string }
 
-// takeCensus asks each edge of a target which it is, and the first which
+// newZoneIndex asks each edge of a target which it is, and the first which
 // instances there are.
-func takeCensus(ctx context.Context, t *Target) (*census, error) {
-	c := &census{zones: make(map[string]string), edges: make(map[string]string), instances: make(map[resident]string)}
+func newZoneIndex(ctx context.Context, t *Target) (*zoneIndex, error) {
+	c := &zoneIndex{zones: make(map[string]string), edges: make(map[string]string), instances: make(map[instanceKey]string)}
 	var own []api.Edge
 	for i := range t.Edges {
 		known, err := c.meet(ctx, &t.Edges[i])
@@ -48,7 +48,7 @@ func takeCensus(ctx context.Context, t *Target) (*census, error) {
 }
 
 // meet notes what an edge calls its zone, and returns all edges that it knows.
-func (c *census) meet(ctx context.Context, e *Edge) ([]api.Edge, error) {
+func (c *zoneIndex) meet(ctx context.Context, e *Edge) ([]api.Edge, error) {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	known, err := e.Client.Federation(limited)
@@ -64,7 +64,7 @@ func (c *census) meet(ctx context.Context, e *Edge) ([]api.Edge, error) {
 }
 
 // count notes where the instances are that an edge knows.
-func (c *census) count(ctx context.Context, e *Edge) error {
+func (c *zoneIndex) count(ctx context.Context, e *Edge) error {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	services, err := e.Client.Services(limited)
@@ -82,28 +82,28 @@ func (c *census) count(ctx context.Context, e *Edge) error {
 			return err
 		}
 		for _, i := range found.Instances {
-			c.instances[resident{s.Name, i.ID}] = c.zone(i.Zone)
+			c.instances[instanceKey{s.Name, i.ID}] = c.zone(i.Zone)
 		}
 	}
 	return nil
 }
 
 // zone is the target's name for what edges call name.
-func (c *census) zone(name string) string {
+func (c *zoneIndex) zone(name string) string {
 	if known, ok := c.zones[name]; ok {
 		return known
 	}
 	return name
 }
 
-// about is the zone that an event is about, told by the edge of another or the
+// zoneOf is the zone that an event is about, told by the edge of another or the
 // same; "": it is not known.
-func (c *census) about(e *api.Event, teller string) string {
+func (c *zoneIndex) zoneOf(e *api.Event, teller string) string {
 	switch {
 	case e.Type == api.EventDocumentsRejected:
 		return teller
 	case e.Instance != "":
-		return c.instances[resident{e.Service, e.Instance}]
+		return c.instances[instanceKey{e.Service, e.Instance}]
 	case e.Zone != "":
 		return c.zone(e.Zone)
 	default:

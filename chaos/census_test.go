@@ -9,7 +9,7 @@ import (
 // TestSignsAreAboutZones, by the names that the target has for them.
 func TestSignsAreAboutZones(t *testing.T) {
 	s := newSite("az1", "az2")
-	who, err := takeCensus(t.Context(), s.target)
+	who, err := newZoneIndex(t.Context(), s.target)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,8 +29,8 @@ func TestSignsAreAboutZones(t *testing.T) {
 		{api.Event{Type: api.EventInstanceExpired, Service: "users", Instance: "i1"}, "registry", "az1"},
 		{api.Event{Type: api.EventDocumentsRejected}, "configuration", "az2"},
 	} {
-		by, _ := sign(&c.event)
-		if of := who.about(&c.event, "az2"); by != c.by || of != c.of {
+		by, _ := classify(&c.event)
+		if of := who.zoneOf(&c.event, "az2"); by != c.by || of != c.of {
 			t.Errorf("%+v: by %q about %q, want %q and %q", c.event, by, of, c.by, c.of)
 		}
 	}

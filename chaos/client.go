@@ -24,16 +24,16 @@ const (
 
 // client sends requests to the edges of a target.
 type client struct {
-	request *Request
-	timeout time.Duration
-	doors   []*door // by edge
-	secure  []*door // by edge; nil where it has no TLS listener
-	texts   map[requestKind][]byte
-	zones   map[string]int
-	dns     *resolvers // nil: the target has no DNS
+	request  *Request
+	timeout  time.Duration
+	pools    []*connPool // by edge
+	tlsPools []*connPool // by edge; nil where it has no TLS listener
+	texts    map[requestKind][]byte
+	zones    map[string]int
+	dns      *resolvers // nil: the target has no DNS
 }
 
-var _ sender = (*client)(nil)
+var _ closingSender = (*client)(nil)
 
 // requestKind is what the bytes of a request depend on.
 type requestKind struct {
@@ -50,17 +50,17 @@ func newClient(l *Load, t *Target) (*client, error) {
 	}
 	for n, e := range t.Edges {
 		c.zones[e.Zone] = n
-		plain, err := newDoor(e.Data, t.Roots, l.Reconnect)
+		plain, err := newConnPool(e.Data, t.Roots, l.Reconnect)
 		if err != nil {
 			return nil, err
 		}
-		var secure *door
+		var secure *connPool
 		if e.TLS != "" {
-			if secure, err = newDoor(e.TLS, t.Roots, l.Reconnect); err != nil {
+			if secure, err = newConnPool(e.TLS, t.Roots, l.Reconnect); err != nil {
 				return nil, err
 			}
 		}
-		c.doors, c.secure = append(c.doors, plain), append(c.secure, secure)
+		c.pools, c.tlsPools = append(c.pools, plain), append(c.tlsPools, secure)
 		for class := range class(classCount) {
 			for _, post := range []bool{false, true} {
 				c.texts[requestKind{n, false, class, post}] = c.text(plain.address, class, post)
@@ -105,8 +105,8 @@ func (c *client) text(address string, class class, post bool) []byte {
 	return []byte(b.String() + "\r\n" + body)
 }
 
-// ask implements asker.
-func (c *client) ask(ctx context.Context, j job, o *outcome) {
+// send implements sender.
+func (c *client) send(ctx context.Context, j job, o *outcome) {
 	if o.byDNS() {
 		begun := time.Now()
 		edge, err := c.dns.next(ctx)
@@ -117,17 +117,17 @@ func (c *client) ask(ctx context.Context, j job, o *outcome) {
 		}
 		o.entry = edge
 	}
-	d := c.doors[o.entry]
+	d := c.pools[o.entry]
 	if j.tls {
-		d = c.secure[o.entry]
+		d = c.tlsPools[o.entry]
 	}
-	answer, err := d.ask(ctx, c.texts[requestKind{o.entry, j.tls, j.class, j.post}], !j.post, c.timeout)
+	answer, err := d.roundTrip(ctx, c.texts[requestKind{o.entry, j.tls, j.class, j.post}], !j.post, c.timeout)
 	if err != nil {
-		o.fail(plainly(err))
+		o.fail(describeError(err))
 		return
 	}
 	if answer.status != http.StatusOK {
-		o.fail(refusal(&answer))
+		o.fail(describeStatus(&answer))
 		return
 	}
 	version, zone := c.who(&answer)
@@ -157,17 +157,17 @@ func (c *client) who(answer *response) (version, zone string) {
 }
 
 func (c *client) close() {
-	for n := range c.doors {
-		c.doors[n].close()
-		if c.secure[n] != nil {
-			c.secure[n].close()
+	for n := range c.pools {
+		c.pools[n].close()
+		if c.tlsPools[n] != nil {
+			c.tlsPools[n].close()
 		}
 	}
 }
 
-// refusal is an answer that is none, as an edge explains it, without what
+// describeStatus is an answer that is none, as an edge explains it, without what
 // differs from request to request.
-func refusal(answer *response) string {
+func describeStatus(answer *response) string {
 	var problem struct{ Detail, Reason string }
 	text := fmt.Sprintf("answered %d", answer.status)
 	if json.Unmarshal(answer.body, &problem) == nil && problem.Detail != "" {
@@ -179,9 +179,9 @@ func refusal(answer *response) string {
 	return text[:min(len(text), 200)]
 }
 
-// plainly is a failure of the network without what differs from request to
+// describeError is a failure of the network without what differs from request to
 // request.
-func plainly(err error) string {
+func describeError(err error) string {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 		return "TLS handshake: the certificate has expired" // without the moment
 	}

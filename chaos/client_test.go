@@ -25,10 +25,10 @@ func testClient(t *testing.T, url string, timeout time.Duration, change ...func(
 		t.Fatal(err)
 	}
 	t.Cleanup(c.close)
-	for n := range c.doors {
+	for n := range c.pools {
 		// A busy machine is slow to connect.
-		if c.doors[n].patience = deadlineOfTests; c.secure[n] != nil {
-			c.secure[n].patience = deadlineOfTests
+		if c.pools[n].connectTimeout = deadlineOfTests; c.tlsPools[n] != nil {
+			c.tlsPools[n].connectTimeout = deadlineOfTests
 		}
 	}
 	return c
@@ -37,7 +37,7 @@ func testClient(t *testing.T, url string, timeout time.Duration, change ...func(
 func askOnce(t *testing.T, c *client, j job) outcome {
 	t.Helper()
 	o := outcome{job: j, entry: j.edge, zone: -1}
-	c.ask(t.Context(), j, &o)
+	c.send(t.Context(), j, &o)
 	return o
 }
 
@@ -61,7 +61,7 @@ func TestClientTellsAnswers(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = io.WriteString(w, `{"detail":"no endpoint is usable","reason":"no-canary-usable"}`)
 		}, "answered 503 no endpoint is usable (no-canary-usable)", "", -1},
-		{"an endless body", func(w http.ResponseWriter) { _, _ = w.Write(make([]byte, maxAnswer+1)) }, "a body of more than 65536 bytes", "", -1},
+		{"an endless body", func(w http.ResponseWriter) { _, _ = w.Write(make([]byte, maxBody+1)) }, "a body of more than 65536 bytes", "", -1},
 		{"half a body", func(w http.ResponseWriter) {
 			w.Header().Set("Content-Length", "100")
 			_, _ = io.WriteString(w, mine)
@@ -119,11 +119,11 @@ func TestClientBoundsItsWait(t *testing.T) {
 	listener := listen(t, func(conn net.Conn, _ int) { _, _ = io.Copy(io.Discard, conn) })
 	c := testClient(t, "http://"+listener, 150*time.Millisecond)
 	// A busy machine might not be connected within that time.
-	w, err := c.doors[0].connect(t.Context(), deadlineOfTests)
+	w, err := c.pools[0].connect(t.Context(), deadlineOfTests)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.doors[0].put(w)
+	c.pools[0].put(w)
 	begun := time.Now()
 	o := askOnce(t, c, job{})
 	if o.failure != "no answer in time" || time.Since(begun) < 150*time.Millisecond {
@@ -159,7 +159,7 @@ func TestIdleConnectionsBreak(t *testing.T) {
 		t.Errorf("idempotent: %q after %d requests, want one more on another connection", o.failure, requests.Load())
 	}
 	// Connection 1 goes on; make it idle no more, so that a new even one comes.
-	c.doors[0].close()
+	c.pools[0].close()
 	if o := askOnce(t, c, job{}); o.failure != "" {
 		t.Fatal(o.failure)
 	}
@@ -181,7 +181,7 @@ func TestIdleConnectionsBreak(t *testing.T) {
 			t.Errorf("POST on a connection closed while idle: %q", o.failure)
 		}
 		<-closed
-		awaitClosed(t, c.doors[0])
+		awaitClosed(t, c.pools[0])
 	}
 }
 
@@ -222,12 +222,12 @@ func TestSentTwiceAtMost(t *testing.T) {
 }
 
 // awaitClosed waits until the end of the idle connection has arrived.
-func awaitClosed(t *testing.T, d *door) {
+func awaitClosed(t *testing.T, d *connPool) {
 	t.Helper()
 	d.mu.Lock()
 	w := d.idle[0]
 	d.mu.Unlock()
-	for begun := time.Now(); w.silent(); time.Sleep(time.Millisecond) {
+	for begun := time.Now(); w.reusable(); time.Sleep(time.Millisecond) {
 		if time.Since(begun) > 10*time.Second {
 			t.Fatal("the connection is not closed")
 		}
@@ -252,7 +252,7 @@ func TestConnectionsAreGivenUp(t *testing.T) {
 	server.Start()
 	defer server.Close()
 	c := testClient(t, server.URL, deadlineOfTests)
-	c.doors[0].reconnect = 4
+	c.pools[0].reconnect = 4
 	for range 12 {
 		askOnce(t, c, job{})
 	}

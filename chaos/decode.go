@@ -37,7 +37,7 @@ func DecodeDrill(file string, data []byte) (*Drill, error) {
 		return nil, err
 	}
 	d.withDefaults()
-	p := problems{file: file, places: places}
+	p := problems{file: file, lines: places}
 	d.check(&p)
 	if err := p.err(); err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func readFile(path string) ([]byte, error) {
 
 // decode reads one YAML document strictly into a struct, and returns where its
 // values stand.
-func decode(file string, data []byte, into any) (_ places, err error) {
+func decode(file string, data []byte, into any) (_ lineIndex, err error) {
 	// The parser panics on some malformed input.
 	defer func() {
 		if recover() != nil {
@@ -73,22 +73,22 @@ func decode(file string, data []byte, into any) (_ places, err error) {
 	strict := yaml.NewDecoder(bytes.NewReader(data))
 	strict.KnownFields(true)
 	if err := strict.Decode(into); err != nil {
-		return nil, located(file, err)
+		return nil, withPosition(file, err)
 	}
 	if err := strict.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: more than one YAML document", file)
 	}
 	var root yaml.Node
 	if err := yaml.Unmarshal(data, &root); err != nil {
-		return nil, located(file, err)
+		return nil, withPosition(file, err)
 	}
-	found := places{}
+	found := lineIndex{}
 	found.walk("", &root, 0)
 	return found, nil
 }
 
-// located puts the file before each line of the parser's message.
-func located(file string, err error) error {
+// withPosition puts the file before each line of the parser's message.
+func withPosition(file string, err error) error {
 	if errors.Is(err, io.EOF) {
 		return fmt.Errorf("%s: is empty", file)
 	}
@@ -110,13 +110,13 @@ func located(file string, err error) error {
 	return errors.Join(all...)
 }
 
-// places are the lines of values by their path: "faults[0].do[1]".
-type places map[string]int
+// lineIndex are the lines of values by their path: "faults[0].do[1]".
+type lineIndex map[string]int
 
 // maxNesting bounds the walk: nothing that is decoded is nested so deeply.
 const maxNesting = 12
 
-func (p places) walk(path string, n *yaml.Node, depth int) {
+func (p lineIndex) walk(path string, n *yaml.Node, depth int) {
 	if depth > maxNesting {
 		return
 	}
@@ -140,9 +140,9 @@ func (p places) walk(path string, n *yaml.Node, depth int) {
 
 // problems collects what is wrong, each with its line.
 type problems struct {
-	file   string
-	places places
-	list   []error
+	file  string
+	lines lineIndex
+	list  []error
 }
 
 // add says what is wrong with the value at path, or, where that is left out,
@@ -150,7 +150,7 @@ type problems struct {
 func (p *problems) add(path, format string, args ...any) {
 	at := path
 	for {
-		if line, ok := p.places[at]; ok && line > 0 {
+		if line, ok := p.lines[at]; ok && line > 0 {
 			p.list = append(p.list, fmt.Errorf("%s:%d: %s: %s", p.file, line, path, fmt.Sprintf(format, args...)))
 			return
 		}
@@ -227,8 +227,8 @@ func (d *Detected) check(p *problems, faults int) {
 		}
 	}
 	for i, by := range d.By {
-		if !slices.Contains(ways(), by) {
-			p.add(fmt.Sprintf("slo.detected.by[%d]", i), "found %q, allowed %s", by, strings.Join(ways(), ", "))
+		if !slices.Contains(detectors(), by) {
+			p.add(fmt.Sprintf("slo.detected.by[%d]", i), "found %q, allowed %s", by, strings.Join(detectors(), ", "))
 		}
 	}
 }

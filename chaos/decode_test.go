@@ -142,7 +142,7 @@ func FuzzDecodeDrill(f *testing.F) {
 		target := testTarget("az1", "az2", "az3")
 		p := newPlanner(&d.Load, target)
 		for range 100 {
-			if len(p.lanes) > 0 {
+			if len(p.paths) > 0 {
 				p.next()
 			}
 		}
@@ -157,7 +157,7 @@ func FuzzReadTarget(f *testing.F) {
 		if err != nil {
 			return
 		}
-		p := &problems{file: "x.yaml", places: places}
+		p := &problems{file: "x.yaml", lines: places}
 		file.check(p)
 		if p.err() != nil {
 			return

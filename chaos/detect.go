@@ -17,8 +17,8 @@ const (
 	// maxDetections bounds what is kept of a run; those beyond come later than
 	// what matters.
 	maxDetections = 500
-	// followAgain is how soon an edge whose events broke off is followed again.
-	followAgain = 250 * time.Millisecond
+	// reconnectDelay is how soon an edge whose events broke off is followed again.
+	reconnectDelay = 250 * time.Millisecond
 )
 
 // Ways in which edges notice what is wrong, as reports name them.
@@ -31,8 +31,8 @@ const (
 	byConfiguration = "configuration" // documents are rejected
 )
 
-// ways are those that a drill may wait for.
-func ways() []string {
+// detectors are those that a drill may wait for.
+func detectors() []string {
 	return []string{byGossip, byFailover, byRequests, byHealth, byRegistry, byConfiguration}
 }
 
@@ -40,7 +40,7 @@ func ways() []string {
 // something is wrong.
 type watcher struct {
 	start time.Time
-	who   *census
+	zones *zoneIndex
 
 	mu   sync.Mutex
 	seen []report.Detection
@@ -65,14 +65,14 @@ func (w *watcher) follow(ctx context.Context, e Edge) {
 			if err != nil {
 				break // it is down, or cut off: a drill's daily bread
 			}
-			if by, what := sign(&event); by != "" {
+			if by, what := classify(&event); by != "" {
 				// The edge's clock may be what is broken: ours counts.
-				w.add(report.Detection{At: time.Since(w.start), By: by, Edge: e.Zone, Of: w.who.about(&event, e.Zone), What: what})
+				w.add(report.Detection{At: time.Since(w.start), By: by, Edge: e.Zone, Of: w.zones.zoneOf(&event, e.Zone), What: what})
 			}
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(followAgain):
+		case <-time.After(reconnectDelay):
 		}
 	}
 }
@@ -96,8 +96,8 @@ func sortDetections(list []report.Detection) {
 	slices.SortStableFunc(list, func(a, b report.Detection) int { return cmp.Compare(a.At, b.At) })
 }
 
-// felt is the first request that the load itself saw touched by the faults.
-func (m *measured) felt(begun time.Duration) []report.Detection {
+// firstAffected is the first request that the load itself saw touched by the faults.
+func (m *measurement) firstAffected(begun time.Duration) []report.Detection {
 	var first *outcome
 	for i := range m.outcomes {
 		o := &m.outcomes[i]
@@ -112,8 +112,8 @@ func (m *measured) felt(begun time.Duration) []report.Detection {
 	return []report.Detection{{At: first.done, By: "load", What: cmp.Or(first.failure, first.wrong, "answered after "+round(first.latency()))}}
 }
 
-// sign says who noticed what; by is "" for an event of everyday life.
-func sign(e *api.Event) (by, what string) {
+// classify says who noticed what; by is "" for an event of everyday life.
+func classify(e *api.Event) (by, what string) {
 	switch e.Type {
 	case api.EventEdge:
 		if e.Status == "alive" {

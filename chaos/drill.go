@@ -151,8 +151,8 @@ type Detected struct {
 	By []string `yaml:"by"`
 }
 
-// counts reports a sign that is one of those waited for.
-func (d *Detected) counts(seen *report.Detection) bool {
+// matches reports a sign that is one of those waited for.
+func (d *Detected) matches(seen *report.Detection) bool {
 	within := func(list []string, word string) bool { return len(list) == 0 || slices.Contains(list, word) }
 	return seen.Edge != "" && within(d.By, seen.By) && within(d.Of, seen.Of)
 }

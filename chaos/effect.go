@@ -19,7 +19,7 @@ const effectTimeout = 5 * time.Second
 func (l *timeline) askEffects(ctx context.Context, s *liveStep) {
 	for _, f := range s.faults {
 		able, ok := f.Fault.(fault.Effective)
-		if !ok || f.asked || f.mark.Injected == 0 || f.mark.Reverted > 0 {
+		if !ok || f.verified || f.mark.Injected == 0 || f.mark.Reverted > 0 {
 			continue
 		}
 		limited, cancel := context.WithTimeout(ctx, effectTimeout)
@@ -33,7 +33,7 @@ func (l *timeline) askEffects(ctx context.Context, s *liveStep) {
 			l.note(err.Error())
 		}
 		l.mu.Lock()
-		f.asked, f.idle = true, err
+		f.verified, f.noEffect = true, err
 		l.mu.Unlock()
 	}
 }
@@ -51,7 +51,7 @@ func (l *timeline) idle() error {
 	var errs []error
 	for _, s := range l.steps {
 		for _, f := range s.faults {
-			errs = append(errs, f.idle)
+			errs = append(errs, f.noEffect)
 		}
 	}
 	return errors.Join(errs...)

@@ -133,7 +133,7 @@ func TestPanicsBeside(t *testing.T) {
 			s := newSite("az1", "az2")
 			r := s.runner(t, testDrill(long))
 			change(r)
-			run, well := r.once(t.Context(), 0)
+			run, well := r.runOnce(t.Context(), 0)
 			if well || !strings.Contains(run.Reason, "panic: ") {
 				t.Errorf("well %v, reason %q", well, run.Reason)
 			}

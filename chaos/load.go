@@ -13,14 +13,14 @@ import (
 // edge holds each for as long as a request may take. Those beyond fail at once.
 const maxOutstanding = 4096
 
-// asker sends one request and notes what came of it.
-type asker interface {
-	ask(ctx context.Context, j job, o *outcome)
+// sender sends one request and notes what came of it.
+type sender interface {
+	send(ctx context.Context, j job, o *outcome)
 }
 
-// sender is an asker that holds connections until it is closed.
-type sender interface {
-	asker
+// closingSender is an sender that holds connections until it is closed.
+type closingSender interface {
+	sender
 	close()
 }
 
@@ -28,13 +28,13 @@ type sender interface {
 // Latency counts from the moment at which a request was meant to be sent, so
 // that a stall costs all the requests that it kept from being sent.
 type generator struct {
-	rate  int // requests/s
-	count int
-	plan  *planner
-	to    asker
-	// over is told each outcome when it is complete, by many goroutines. It must
+	rate   int // requests/s
+	count  int
+	plan   *planner
+	sender sender
+	// onDone is told each outcome when it is complete, by many goroutines. It must
 	// not panic.
-	over func(*outcome)
+	onDone func(*outcome)
 }
 
 // run returns when every request was answered or has failed. When ctx ends, the
@@ -61,16 +61,16 @@ func (g *generator) run(ctx context.Context, start time.Time) []outcome {
 			places.Add(-1)
 			o.fail("not sent: too many requests are under way")
 			o.done = time.Since(start)
-			g.over(o)
+			g.onDone(o)
 			continue
 		}
 		asked.Go(func() {
 			defer places.Add(-1)
-			if err := guard.Do(func() error { g.to.ask(ctx, j, o); return nil }); err != nil {
+			if err := guard.Do(func() error { g.sender.send(ctx, j, o); return nil }); err != nil {
 				o.fail("the load generator failed: " + err.Error())
 			}
 			o.done = time.Since(start)
-			g.over(o)
+			g.onDone(o)
 		})
 	}
 	asked.Wait()

@@ -18,7 +18,7 @@ type stall struct {
 	asked    int
 }
 
-func (s *stall) ask(_ context.Context, _ job, o *outcome) {
+func (s *stall) send(_ context.Context, _ job, o *outcome) {
 	s.mu.Lock()
 	s.asked++
 	s.mu.Unlock()
@@ -42,7 +42,7 @@ func TestLoadIsOpen(t *testing.T) {
 		s := &stall{start: start, takes: 5 * time.Millisecond, from: 100 * time.Millisecond, to: 600 * time.Millisecond}
 		over := 0
 		var mu sync.Mutex
-		g := &generator{rate: 1000, count: 1000, plan: oneLane(), to: s, over: func(*outcome) { mu.Lock(); over++; mu.Unlock() }}
+		g := &generator{rate: 1000, count: 1000, plan: oneLane(), sender: s, onDone: func(*outcome) { mu.Lock(); over++; mu.Unlock() }}
 		outcomes := g.run(t.Context(), start)
 		if len(outcomes) != 1000 || s.asked != 1000 || over != 1000 {
 			t.Fatalf("%d outcomes, %d asked, %d told, want 1000 each", len(outcomes), s.asked, over)
@@ -70,7 +70,7 @@ func TestOutstandingIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		s := &stall{start: start, to: time.Hour}
-		g := &generator{rate: 1000, count: 2 * maxOutstanding, plan: oneLane(), to: s, over: func(*outcome) {}}
+		g := &generator{rate: 1000, count: 2 * maxOutstanding, plan: oneLane(), sender: s, onDone: func(*outcome) {}}
 		outcomes := g.run(t.Context(), start)
 		failed := 0
 		for n := range outcomes {
@@ -91,7 +91,7 @@ func TestLoadEnds(t *testing.T) {
 		s := &stall{start: start, takes: 50 * time.Millisecond}
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond+time.Microsecond)
 		defer cancel()
-		g := &generator{rate: 100, count: 1000, plan: oneLane(), to: s, over: func(*outcome) {}}
+		g := &generator{rate: 100, count: 1000, plan: oneLane(), sender: s, onDone: func(*outcome) {}}
 		outcomes := g.run(ctx, start)
 		if len(outcomes) != 11 || s.asked != 11 {
 			t.Fatalf("%d outcomes and %d asked, want 11", len(outcomes), s.asked)
@@ -109,7 +109,7 @@ func TestLateGeneratorIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		time.Sleep(300 * time.Millisecond) // it begins too late
-		g := &generator{rate: 100, count: 50, plan: oneLane(), to: &stall{start: start}, over: func(*outcome) {}}
+		g := &generator{rate: 100, count: 50, plan: oneLane(), sender: &stall{start: start}, onDone: func(*outcome) {}}
 		outcomes := g.run(t.Context(), start)
 		if o := outcomes[0]; o.late != 300*time.Millisecond || o.latency() != 300*time.Millisecond {
 			t.Errorf("the first is late by %s and took %s", o.late, o.latency())
@@ -117,7 +117,7 @@ func TestLateGeneratorIsTold(t *testing.T) {
 		if o := outcomes[49]; o.late != 0 || o.latency() != 0 {
 			t.Errorf("the last is late by %s and took %s", o.late, o.latency())
 		}
-		m := measured{target: testTarget("az1"), slow: time.Second, outcomes: outcomes}
+		m := measurement{target: testTarget("az1"), slow: time.Second, outcomes: outcomes}
 		if s := m.sum(); s.late != 300*time.Millisecond || s.tooLate() == "" {
 			t.Errorf("late %s: %q", s.late, s.tooLate())
 		}

@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// edgeReturns is how long an edge that was reverted may take before what
+	// edgeRestartTime is how long an edge that was reverted may take before what
 	// enters it counts as entering a surviving edge again: it starts anew and
 	// reads its view of the federation.
-	edgeReturns = 3 * time.Second
-	// calm is how long nothing must be touched before a fault counts as
+	edgeRestartTime = 3 * time.Second
+	// quietPeriod is how long nothing must be touched before a fault counts as
 	// recovered from.
-	calm = time.Second
+	quietPeriod = time.Second
 	// maxReasons bounds the reasons that are told apart.
 	maxReasons = 50
 )
@@ -23,31 +23,31 @@ const (
 // span is a stretch of a run.
 type span struct{ from, to time.Duration }
 
-// measured is a run's raw material.
-type measured struct {
+// measurement is a run's raw material.
+type measurement struct {
 	target   *Target
 	slow     time.Duration
 	outcomes []outcome
-	steps    []brokenStep
+	steps    []stepTimes
 	end      time.Duration // of the load
 }
 
-// brokenStep is what became of one step.
-type brokenStep struct {
-	name     string
-	loses    []int // edges
-	begun    time.Duration
-	reverted time.Duration // when reverting began
-	back     time.Duration // when it was reverted; 0: never within the load
+// stepTimes is what became of one step.
+type stepTimes struct {
+	name        string
+	loses       []int // edges
+	begun       time.Duration
+	revertBegun time.Duration // when reverting began
+	revertDone  time.Duration // when it was reverted; 0: never within the load
 }
 
 // lostSpans are when each edge was lost to its clients.
-func (m *measured) lostSpans() [][]span {
+func (m *measurement) lostSpans() [][]span {
 	lost := make([][]span, len(m.target.Edges))
 	for _, s := range m.steps {
 		to := time.Duration(1<<63 - 1)
-		if s.back > 0 {
-			to = s.back + edgeReturns
+		if s.revertDone > 0 {
+			to = s.revertDone + edgeRestartTime
 		}
 		for _, edge := range s.loses {
 			lost[edge] = append(lost[edge], span{s.begun, to})
@@ -56,26 +56,26 @@ func (m *measured) lostSpans() [][]span {
 	return lost
 }
 
-// inDead reports a request that entered an edge while it was lost, or before,
+// inDeadEdge reports a request that entered an edge while it was lost, or before,
 // and was still in it.
-func inDead(o *outcome, lost [][]span) bool {
+func inDeadEdge(o *outcome, lost [][]span) bool {
 	return o.entry >= 0 && slices.ContainsFunc(lost[o.entry], func(s span) bool { return o.intended < s.to && o.done > s.from })
 }
 
 // sums are what the checks go by, beyond the report's totals.
 type sums struct {
 	report.Totals
-	fallbacks int
-	p99       time.Duration // of what entered surviving edges
-	p99Plain  time.Duration // of what is untagged of it
-	slowest   time.Duration
-	tooSlow   int // of Surviving: took longer than slow
-	late      time.Duration
-	lateP99   time.Duration
+	fallbacks   int
+	p99         time.Duration // of what entered surviving edges
+	p99Untagged time.Duration // of what is untagged of it
+	slowest     time.Duration
+	tooSlow     int // of Surviving: took longer than slow
+	late        time.Duration
+	lateP99     time.Duration
 }
 
 // sum counts all requests.
-func (m *measured) sum() *sums {
+func (m *measurement) sum() *sums {
 	s := &sums{Totals: report.Totals{Reasons: make(map[string]int)}}
 	lost := m.lostSpans()
 	needed := m.standbyNeeded()
@@ -90,7 +90,7 @@ func (m *measured) sum() *sums {
 	}
 	for i := range m.outcomes {
 		o := &m.outcomes[i]
-		dead := inDead(o, lost)
+		dead := inDeadEdge(o, lost)
 		s.Requests++
 		lates = append(lates, o.late)
 		if o.byDNS() && o.entry >= 0 && m.target.Edges[o.entry].Standby && o.intended < needed {
@@ -135,14 +135,14 @@ func (m *measured) sum() *sums {
 	slices.Sort(plain)
 	slices.Sort(lates)
 	s.p99, s.slowest = quantile(latencies, 0.99), quantile(latencies, 1)
-	s.p99Plain = quantile(plain, 0.99)
+	s.p99Untagged = quantile(plain, 0.99)
 	s.lateP99, s.late = quantile(lates, 0.99), quantile(lates, 1)
 	return s
 }
 
 // standbyNeeded is from when on DNS may answer standbys: all primaries were lost
 // at the same time. A standby may stay in while they come back.
-func (m *measured) standbyNeeded() time.Duration {
+func (m *measurement) standbyNeeded() time.Duration {
 	never := time.Duration(1<<63 - 1)
 	lost := m.lostSpans()
 	var moments []time.Duration
@@ -177,7 +177,7 @@ func quantile(sorted []time.Duration, q float64) time.Duration {
 }
 
 // buckets is the time line of the run.
-func (m *measured) buckets() []report.Bucket {
+func (m *measurement) buckets() []report.Bucket {
 	if len(m.outcomes) == 0 {
 		return nil
 	}
@@ -217,15 +217,15 @@ func (m *measured) buckets() []report.Bucket {
 // was reverted or the next step began. A request counts by the moment at which it
 // was meant to enter: from a recovery on, all that enter are well. What was
 // under way before has its latency, and is in the totals when it was lost.
-func (m *measured) recoveries() []report.Recovery {
+func (m *measurement) recoveries() []report.Recovery {
 	steps := slices.Clone(m.steps)
-	slices.SortStableFunc(steps, func(a, b brokenStep) int { return cmp.Compare(a.begun, b.begun) })
+	slices.SortStableFunc(steps, func(a, b stepTimes) int { return cmp.Compare(a.begun, b.begun) })
 	lost := m.lostSpans()
 	var list []report.Recovery
 	for i, s := range steps {
 		to := m.end
-		if s.reverted > 0 {
-			to = min(to, s.reverted)
+		if s.revertBegun > 0 {
+			to = min(to, s.revertBegun)
 		}
 		for _, next := range steps[i+1:] {
 			if next.begun > s.begun {
@@ -238,9 +238,9 @@ func (m *measured) recoveries() []report.Recovery {
 	return list
 }
 
-func (m *measured) recovery(name string, during span, lost [][]span) report.Recovery {
+func (m *measurement) recovery(name string, during span, lost [][]span) report.Recovery {
 	r := report.Recovery{Fault: name, Begun: during.from, Found: true}
-	quiet := max(during.from, during.to-min(calm, (during.to-during.from)/2))
+	quiet := max(during.from, during.to-min(quietPeriod, (during.to-during.from)/2))
 	for i := range m.outcomes {
 		o := &m.outcomes[i]
 		// What was under way at the fault was touched by it, too.
@@ -253,7 +253,7 @@ func (m *measured) recovery(name string, during span, lost [][]span) report.Reco
 			r.DNS = max(r.DNS, o.intended-during.from)
 			r.Found = r.Found && o.intended < quiet
 		}
-		if (bad || o.took()-o.resolved > m.slow) && !inDead(o, lost) {
+		if (bad || o.took()-o.resolved > m.slow) && !inDeadEdge(o, lost) {
 			r.InBand = max(r.InBand, o.intended-during.from)
 			r.Found = r.Found && o.intended < quiet
 		}

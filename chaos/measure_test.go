@@ -29,9 +29,9 @@ func TestSums(t *testing.T) {
 	wrong.wrong = "answered by version v9 instead of v1"
 	fallback := request(1, 3070*ms, ms, "")
 	fallback.fallback = true
-	m := &measured{
+	m := &measurement{
 		target: testTarget("az1", "az2", "az3"), slow: 100 * ms, end: 10 * time.Second,
-		steps: []brokenStep{{name: "x", loses: []int{0}, begun: 3 * time.Second, reverted: 5 * time.Second, back: 6 * time.Second}},
+		steps: []stepTimes{{name: "x", loses: []int{0}, begun: 3 * time.Second, revertBegun: 5 * time.Second, revertDone: 6 * time.Second}},
 		outcomes: []outcome{
 			request(0, 1*time.Second, ms, "early"),             // before the fault: lost
 			request(0, 2990*ms, 20*ms, "in flight"),            // under way in the edge that dies
@@ -70,19 +70,19 @@ func TestStandbyIsNeeded(t *testing.T) {
 	second := time.Second
 	for _, c := range []struct {
 		name  string
-		steps []brokenStep
+		steps []stepTimes
 		at    time.Duration
 		want  int
 	}{
 		{"nothing broken", nil, 5 * second, 1},
-		{"one primary lost", []brokenStep{{loses: []int{0}, begun: second}}, 5 * second, 1},
-		{"one after the other", []brokenStep{{loses: []int{0}, begun: second, reverted: 2 * second, back: 2 * second}, {loses: []int{1}, begun: 20 * second}}, 21 * second, 1},
-		{"both lost", []brokenStep{{loses: []int{0, 1}, begun: second}}, 5 * second, 0},
-		{"both lost by two faults", []brokenStep{{loses: []int{1}, begun: 2 * second}, {loses: []int{0}, begun: second}}, 5 * second, 0},
-		{"before they were lost", []brokenStep{{loses: []int{0, 1}, begun: 6 * second}}, 5 * second, 1},
-		{"while they return", []brokenStep{{loses: []int{0, 1}, begun: second, reverted: 2 * second, back: 3 * second}}, 30 * second, 0},
+		{"one primary lost", []stepTimes{{loses: []int{0}, begun: second}}, 5 * second, 1},
+		{"one after the other", []stepTimes{{loses: []int{0}, begun: second, revertBegun: 2 * second, revertDone: 2 * second}, {loses: []int{1}, begun: 20 * second}}, 21 * second, 1},
+		{"both lost", []stepTimes{{loses: []int{0, 1}, begun: second}}, 5 * second, 0},
+		{"both lost by two faults", []stepTimes{{loses: []int{1}, begun: 2 * second}, {loses: []int{0}, begun: second}}, 5 * second, 0},
+		{"before they were lost", []stepTimes{{loses: []int{0, 1}, begun: 6 * second}}, 5 * second, 1},
+		{"while they return", []stepTimes{{loses: []int{0, 1}, begun: second, revertBegun: 2 * second, revertDone: 3 * second}}, 30 * second, 0},
 	} {
-		m := &measured{target: testTarget("az1", "az2", "az3"), steps: c.steps, outcomes: []outcome{byDNS(2, c.at, ms, ""), request(2, c.at, ms, "")}}
+		m := &measurement{target: testTarget("az1", "az2", "az3"), steps: c.steps, outcomes: []outcome{byDNS(2, c.at, ms, ""), request(2, c.at, ms, "")}}
 		if got := m.sum().Premature; got != c.want {
 			t.Errorf("%s: %d premature, want %d", c.name, got, c.want)
 		}
@@ -90,7 +90,7 @@ func TestStandbyIsNeeded(t *testing.T) {
 }
 
 func TestStandbysAlone(t *testing.T) {
-	m := &measured{target: testTarget("az3"), outcomes: []outcome{byDNS(0, 0, ms, "")}}
+	m := &measurement{target: testTarget("az3"), outcomes: []outcome{byDNS(0, 0, ms, "")}}
 	if got := m.sum().Premature; got != 0 {
 		t.Errorf("%d premature where there is no primary", got)
 	}
@@ -108,40 +108,40 @@ func sentLate(d time.Duration, o outcome) outcome {
 
 func TestRecoveries(t *testing.T) {
 	second := time.Second
-	lost := brokenStep{name: "x", loses: []int{0}, begun: 3 * second, reverted: 8 * second, back: 9 * second}
+	lost := stepTimes{name: "x", loses: []int{0}, begun: 3 * second, revertBegun: 8 * second, revertDone: 9 * second}
 	for _, c := range []struct {
 		name     string
-		steps    []brokenStep
+		steps    []stepTimes
 		outcomes []outcome
 		want     []report.Recovery
 	}{
-		{"not felt", []brokenStep{lost}, []outcome{request(1, 4*second, ms, "")}, []report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
-		{"until the last touched entered", []brokenStep{lost}, []outcome{
+		{"not felt", []stepTimes{lost}, []outcome{request(1, 4*second, ms, "")}, []report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
+		{"until the last touched entered", []stepTimes{lost}, []outcome{
 			request(1, 3*second-10*ms, 300*ms, ""), request(1, 3100*ms, 900*ms, ""), request(1, 3200*ms, 20*ms, "x"), request(1, 3500*ms, 100*ms, ""),
 		}, []report.Recovery{{Fault: "x", Begun: 3 * second, InBand: 200 * ms, Found: true}}},
-		{"what was over before is not its doing", []brokenStep{lost}, []outcome{request(1, 2*second, 900*ms, "x")},
+		{"what was over before is not its doing", []stepTimes{lost}, []outcome{request(1, 2*second, 900*ms, "x")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
-		{"the dead edge's clients are apart", []brokenStep{lost}, []outcome{request(0, 5*second, second, "x")},
+		{"the dead edge's clients are apart", []stepTimes{lost}, []outcome{request(0, 5*second, second, "x")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
-		{"by DNS they count", []brokenStep{lost}, []outcome{byDNS(0, 5*second, second, "x"), byDNS(1, 5100*ms, ms, "")},
+		{"by DNS they count", []stepTimes{lost}, []outcome{byDNS(0, 5*second, second, "x"), byDNS(1, 5100*ms, ms, "")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, DNS: 2 * second, Found: true}}},
-		{"a silent DNS server is DNS's", []brokenStep{lost}, []outcome{resolvedIn(300*ms, byDNS(1, 4*second, 302*ms, ""))},
+		{"a silent DNS server is DNS's", []stepTimes{lost}, []outcome{resolvedIn(300*ms, byDNS(1, 4*second, 302*ms, ""))},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, DNS: second, Found: true}}},
-		{"a slow edge behind it is not", []brokenStep{lost}, []outcome{resolvedIn(50*ms, byDNS(1, 4*second, 302*ms, ""))},
+		{"a slow edge behind it is not", []stepTimes{lost}, []outcome{resolvedIn(50*ms, byDNS(1, 4*second, 302*ms, ""))},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, InBand: second, Found: true}}},
-		{"the generator's own lateness is not felt", []brokenStep{lost}, []outcome{sentLate(250*ms, request(1, 4*second, 300*ms, "")), sentLate(250*ms, request(1, 5*second, 360*ms, ""))},
+		{"the generator's own lateness is not felt", []stepTimes{lost}, []outcome{sentLate(250*ms, request(1, 4*second, 300*ms, "")), sentLate(250*ms, request(1, 5*second, 360*ms, ""))},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, InBand: 2 * second, Found: true}}},
-		{"a wrong answer is no recovery", []brokenStep{lost}, []outcome{{job: job{edge: 1}, entry: 1, intended: 4 * second, done: 4*second + ms, wrong: "v9"}},
+		{"a wrong answer is no recovery", []stepTimes{lost}, []outcome{{job: job{edge: 1}, entry: 1, intended: 4 * second, done: 4*second + ms, wrong: "v9"}},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, InBand: second, Found: true}}},
-		{"never", []brokenStep{lost}, []outcome{request(1, 7500*ms, ms, "x")},
+		{"never", []stepTimes{lost}, []outcome{request(1, 7500*ms, ms, "x")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, InBand: 4500 * ms, Found: false}}},
-		{"reverting is not the fault's", []brokenStep{lost}, []outcome{request(1, 8100*ms, ms, "x")},
+		{"reverting is not the fault's", []stepTimes{lost}, []outcome{request(1, 8100*ms, ms, "x")},
 			[]report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
-		{"each its own", []brokenStep{{name: "b", begun: 6 * second}, {name: "a", begun: 3 * second}}, []outcome{
+		{"each its own", []stepTimes{{name: "b", begun: 6 * second}, {name: "a", begun: 3 * second}}, []outcome{
 			request(1, 4*second, ms, "x"), request(1, 7*second, ms, "x"),
 		}, []report.Recovery{{Fault: "a", Begun: 3 * second, InBand: second, Found: true}, {Fault: "b", Begun: 6 * second, InBand: second, Found: true}}},
 	} {
-		m := &measured{target: testTarget("az1", "az2", "az3"), slow: 100 * ms, steps: c.steps, outcomes: c.outcomes, end: 10 * second}
+		m := &measurement{target: testTarget("az1", "az2", "az3"), slow: 100 * ms, steps: c.steps, outcomes: c.outcomes, end: 10 * second}
 		got := m.recoveries()
 		if len(got) != len(c.want) {
 			t.Fatalf("%s: %+v", c.name, got)
@@ -164,14 +164,14 @@ func TestInDNS(t *testing.T) {
 		{[]outcome{byDNS(0, 0, ms, ""), request(1, 0, ms, "")}, 1, false},
 		{[]outcome{request(0, 0, ms, "")}, 1, true}, // nothing goes by DNS
 	} {
-		if got := (&measured{outcomes: c.outcomes}).inDNS(c.edge); got != c.want {
+		if got := (&measurement{outcomes: c.outcomes}).inDNS(c.edge); got != c.want {
 			t.Errorf("%+v: %v", c.outcomes, got)
 		}
 	}
 }
 
 func TestBuckets(t *testing.T) {
-	m := &measured{target: testTarget("az1", "az2")}
+	m := &measurement{target: testTarget("az1", "az2")}
 	for n := range 100 {
 		m.outcomes = append(m.outcomes, request(0, time.Duration(n)*ms, time.Duration(n+1)*ms, ""))
 	}
@@ -221,7 +221,7 @@ func TestChecks(t *testing.T) {
 		},
 	}
 	well := func() *findings {
-		s := &sums{p99: 10 * ms, p99Plain: 5 * ms}
+		s := &sums{p99: 10 * ms, p99Untagged: 5 * ms}
 		s.Surviving, s.Idempotent = 1000, 100
 		s.LostIdempotent = 1
 		return &findings{
@@ -254,8 +254,8 @@ func TestChecks(t *testing.T) {
 		{"answers of a standby without need;", func(f *findings) { f.Premature = 1 }},
 		{"permissive requests answered by the baseline;", func(f *findings) { f.fallbacks = 1 }},
 		{"p99 latency;", func(f *findings) { f.p99++ }},
-		{"p99 latency of untagged requests;", func(f *findings) { f.p99Plain++ }},
-		{"p99 latency;p99 latency of untagged requests;", func(f *findings) { f.p99, f.p99Plain = 0, 0 }},
+		{"p99 latency of untagged requests;", func(f *findings) { f.p99Untagged++ }},
+		{"p99 latency;p99 latency of untagged requests;", func(f *findings) { f.p99, f.p99Untagged = 0, 0 }},
 		{"recovery in band;", func(f *findings) { f.recoveries[0].InBand++ }},
 		{"recovery by DNS;", func(f *findings) { f.recoveries[0].DNS++ }},
 		{"recovery in band;recovery by DNS;", func(f *findings) { f.recoveries[0].Found = false }},
@@ -287,13 +287,13 @@ func TestChecks(t *testing.T) {
 // TestUntaggedKeepTheirPace: tagged requests do not count, nor those in a lost
 // edge.
 func TestUntaggedKeepTheirPace(t *testing.T) {
-	m := &measured{target: testTarget("az1", "az2"), slow: time.Second, steps: []brokenStep{{loses: []int{0}}}}
+	m := &measurement{target: testTarget("az1", "az2"), slow: time.Second, steps: []stepTimes{{loses: []int{0}}}}
 	tagged := request(1, 0, 300*ms, "")
 	tagged.class = permissive
 	for range 100 {
 		m.outcomes = append(m.outcomes, request(1, 0, 5*ms, ""), request(0, 0, 900*ms, ""), tagged)
 	}
-	if s := m.sum(); s.p99Plain != 5*ms || s.p99 != 300*ms {
-		t.Errorf("p99 %s untagged and %s in all, want 5ms and 300ms", s.p99Plain, s.p99)
+	if s := m.sum(); s.p99Untagged != 5*ms || s.p99 != 300*ms {
+		t.Errorf("p99 %s untagged and %s in all, want 5ms and 300ms", s.p99Untagged, s.p99)
 	}
 }

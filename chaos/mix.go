@@ -27,16 +27,16 @@ type job struct {
 // planner deals jobs so that after any number of them each stream, edge, class
 // and method has had its share, to one or two requests exactly.
 type planner struct {
-	lanes []lane
-	pick  wheel
+	paths []loadPath
+	pick  roundRobin
 }
 
-// lane is one stream's part that goes to one edge, or to DNS.
-type lane struct {
+// loadPath is one stream's part that goes to one edge, or to DNS.
+type loadPath struct {
 	edge    int
 	tls     bool
-	classes wheel
-	posts   [classCount]wheel // of one class: GETs and POSTs
+	classes roundRobin
+	posts   [classCount]roundRobin // of one class: GETs and POSTs
 }
 
 // newPlanner lays the load out over the edges of a target. A stream via DNS is
@@ -45,9 +45,9 @@ func newPlanner(l *Load, t *Target) *planner {
 	p := new(planner)
 	var shares []int
 	add := func(edge int, tls bool, share int) {
-		p.lanes = append(p.lanes, lane{edge: edge, tls: tls, classes: newWheel(l.Mix.Untagged, l.Mix.Permissive, l.Mix.Strict)})
+		p.paths = append(p.paths, loadPath{edge: edge, tls: tls, classes: newRoundRobin(l.Mix.Untagged, l.Mix.Permissive, l.Mix.Strict)})
 		for c := range classCount {
-			p.lanes[len(p.lanes)-1].posts[c] = newWheel(100-l.Mix.Posts, l.Mix.Posts)
+			p.paths[len(p.paths)-1].posts[c] = newRoundRobin(100-l.Mix.Posts, l.Mix.Posts)
 		}
 		shares = append(shares, share)
 	}
@@ -69,7 +69,7 @@ func newPlanner(l *Load, t *Target) *planner {
 			}
 		}
 	}
-	p.pick = newWheel(shares...)
+	p.pick = newRoundRobin(shares...)
 	return p
 }
 
@@ -85,27 +85,27 @@ func (s *Stream) of(zone string) int {
 }
 
 func (p *planner) next() job {
-	l := &p.lanes[p.pick.next()]
+	l := &p.paths[p.pick.next()]
 	c := l.classes.next()
 	return job{edge: l.edge, tls: l.tls, class: class(c), post: l.posts[c].next() == 1}
 }
 
-// wheel deals numbers in proportion to their weights and as evenly as can be
+// roundRobin deals numbers in proportion to their weights and as evenly as can be
 // (smooth weighted round robin, as nginx has it).
-type wheel struct {
+type roundRobin struct {
 	weights, current []int
 	total            int
 }
 
-func newWheel(weights ...int) wheel {
-	w := wheel{weights: weights, current: make([]int, len(weights))}
+func newRoundRobin(weights ...int) roundRobin {
+	w := roundRobin{weights: weights, current: make([]int, len(weights))}
 	for _, weight := range weights {
 		w.total += weight
 	}
 	return w
 }
 
-func (w *wheel) next() int {
+func (w *roundRobin) next() int {
 	best := -1
 	for i, weight := range w.weights {
 		w.current[i] += weight
@@ -138,8 +138,8 @@ func (l *Load) describe(t *Target) string {
 // places is how many kinds of entry there are: DNS, and each edge up to the last.
 func (p *planner) places() int {
 	most := 0
-	for i := range p.lanes {
-		most = max(most, 2+p.lanes[i].edge)
+	for i := range p.paths {
+		most = max(most, 2+p.paths[i].edge)
 	}
 	return most
 }

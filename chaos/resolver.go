@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// population is how many clients with a cache of their own the stream via
+	// dnsClients is how many clients with a cache of their own the stream via
 	// DNS stands for: one alone would send all to one edge at a time.
-	population = 16
-	// dnsSilence is how long clients wait for one server before they ask the next.
-	dnsSilence = 300 * time.Millisecond
+	dnsClients = 16
+	// dnsTimeout is how long clients wait for one server before they ask the next.
+	dnsTimeout = 300 * time.Millisecond
 )
 
 // errNoDNS is what a client says that no server answers.
@@ -47,11 +47,11 @@ type resolver struct {
 	name    dnsmessage.Name
 	servers []string
 	edges   map[netip.Addr]int
-	silence time.Duration // of a server before the next is asked
+	timeout time.Duration // of a server before the next is asked
 
 	mu      sync.Mutex // held while it asks: the client's other requests wait, too
 	server  int        // index of the one that answered last
-	known   int        // edge
+	cached  int        // edge
 	expires time.Time
 }
 
@@ -65,8 +65,8 @@ func newResolvers(t *Target) (*resolvers, error) {
 		return nil, err
 	}
 	r := new(resolvers)
-	for n := range population {
-		r.all = append(r.all, &resolver{name: name, servers: t.DNS.Servers, edges: edges, silence: dnsSilence, server: n % len(t.DNS.Servers)})
+	for n := range dnsClients {
+		r.all = append(r.all, &resolver{name: name, servers: t.DNS.Servers, edges: edges, timeout: dnsTimeout, server: n % len(t.DNS.Servers)})
 	}
 	return r, nil
 }
@@ -109,7 +109,7 @@ func (r *resolver) edge(ctx context.Context) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Now().Before(r.expires) {
-		return r.known, nil
+		return r.cached, nil
 	}
 	var last error
 	for range r.servers {
@@ -119,7 +119,7 @@ func (r *resolver) edge(ctx context.Context) (int, error) {
 			if !ok {
 				return 0, fmt.Errorf("answered %s, which is no edge of the target's", addr)
 			}
-			r.known, r.expires = edge, time.Now().Add(ttl)
+			r.cached, r.expires = edge, time.Now().Add(ttl)
 			return edge, nil
 		}
 		last = err
@@ -136,7 +136,7 @@ func (r *resolver) ask(ctx context.Context, server string) (netip.Addr, time.Dur
 		return netip.Addr{}, 0, errNoDNS
 	}
 	defer func() { _ = conn.Close() }() // a datagram socket
-	if err := conn.SetDeadline(time.Now().Add(r.silence)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(r.timeout)); err != nil {
 		return netip.Addr{}, 0, errNoDNS
 	}
 	for _, kind := range []dnsmessage.Type{dnsmessage.TypeA, dnsmessage.TypeAAAA} {

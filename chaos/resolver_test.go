@@ -75,7 +75,7 @@ func testResolver(t *testing.T, servers ...string) *resolver {
 		t.Fatal(err)
 	}
 	r := all.all[0]
-	r.silence = deadlineOfTests // a busy machine is slow to answer
+	r.timeout = deadlineOfTests // a busy machine is slow to answer
 	return r
 }
 
@@ -113,7 +113,7 @@ func TestResolverAsksTheNext(t *testing.T) {
 	first := nameServer(t, func(dnsmessage.Message) [][]byte { silent.Add(1); return nil })
 	second := nameServer(t, func(q dnsmessage.Message) [][]byte { well.Add(1); return [][]byte{says(t, q, 0, "10.0.0.1")} })
 	r := testResolver(t, first, second)
-	r.silence = 4 * time.Second // which the second must not take
+	r.timeout = 4 * time.Second // which the second must not take
 	for range 3 {
 		if edge, err := r.edge(t.Context()); err != nil || edge != 0 {
 			t.Fatalf("edge %d, %v", edge, err)
@@ -144,11 +144,11 @@ func TestResolverRefuses(t *testing.T) {
 		{"an error", failing(dnsmessage.RCodeServerFailure), "ServerFailure", deadlineOfTests},
 		{"an address that is no edge's", func(q dnsmessage.Message) [][]byte { return [][]byte{says(t, q, 1, "10.9.9.9")} }, "10.9.9.9", deadlineOfTests},
 		{"an empty answer", func(q dnsmessage.Message) [][]byte { return [][]byte{says(t, q, 1, "")} }, "empty", deadlineOfTests},
-		{"nothing", func(dnsmessage.Message) [][]byte { return nil }, "no server answers", dnsSilence},
-		{"what answers another query", func(q dnsmessage.Message) [][]byte { q.ID++; return [][]byte{says(t, q, 1, "10.0.0.1"), {1, 2}} }, "no server answers", dnsSilence},
+		{"nothing", func(dnsmessage.Message) [][]byte { return nil }, "no server answers", dnsTimeout},
+		{"what answers another query", func(q dnsmessage.Message) [][]byte { q.ID++; return [][]byte{says(t, q, 1, "10.0.0.1"), {1, 2}} }, "no server answers", dnsTimeout},
 	} {
 		r := testResolver(t, nameServer(t, c.reply))
-		r.silence = c.silence
+		r.timeout = c.silence
 		if _, err := r.edge(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.says)
 		}
@@ -184,7 +184,7 @@ func TestEdgesShareNoAddress(t *testing.T) {
 func TestClientsTakeTurns(t *testing.T) {
 	all := &resolvers{}
 	for n := range 3 {
-		all.all = append(all.all, &resolver{known: n % 2, expires: time.Now().Add(time.Hour)})
+		all.all = append(all.all, &resolver{cached: n % 2, expires: time.Now().Add(time.Hour)})
 	}
 	for n := range 9 {
 		if edge, err := all.next(t.Context()); err != nil || edge != n%3%2 {

@@ -21,12 +21,12 @@ import (
 // for a drill.
 type site struct {
 	target *Target
-	edges  []*standIn
+	edges  []*fakeEdge
 	broke  atomic.Int64 // faults that are broken now
 	tried  atomic.Int64 // breaks
 }
 
-var _ sender = (*site)(nil)
+var _ closingSender = (*site)(nil)
 
 // simulated has a test run by the clock of a bubble.
 func simulated(test func(*testing.T)) func(*testing.T) {
@@ -36,16 +36,16 @@ func simulated(test func(*testing.T)) func(*testing.T) {
 // answering is how long an edge takes to answer the load.
 const answering = time.Millisecond
 
-// ask implements asker.
-func (s *site) ask(_ context.Context, j job, o *outcome) {
+// send implements sender.
+func (s *site) send(_ context.Context, j job, o *outcome) {
 	time.Sleep(answering)
 	s.edges[j.edge].answer(o, &s.target.Request)
 }
 
 func (s *site) close() {}
 
-// standIn is an edge.
-type standIn struct {
+// fakeEdge is an edge.
+type fakeEdge struct {
 	zone      int
 	failing   atomic.Bool
 	lying     atomic.Bool // answers with a version that nobody asked for
@@ -58,9 +58,9 @@ type standIn struct {
 	events    chan api.Event // each is told to one who follows them
 }
 
-var _ Client = (*standIn)(nil)
+var _ Client = (*fakeEdge)(nil)
 
-func (e *standIn) answer(o *outcome, r *Request) {
+func (e *fakeEdge) answer(o *outcome, r *Request) {
 	version := r.Baseline
 	switch {
 	case e.failing.Load():
@@ -78,32 +78,32 @@ func (e *standIn) answer(o *outcome, r *Request) {
 	o.answeredBy(version, r)
 }
 
-func (e *standIn) Ready(context.Context) error {
+func (e *fakeEdge) Ready(context.Context) error {
 	if e.notReady.Load() {
 		return errors.New("not ready")
 	}
 	return nil
 }
 
-func (e *standIn) Federation(context.Context) (*api.Federation, error) {
+func (e *fakeEdge) Federation(context.Context) (*api.Federation, error) {
 	if e.secret.Load() {
 		return nil, errors.New("forbidden")
 	}
 	return &e.known, nil
 }
 
-func (e *standIn) Services(context.Context) (*api.Services, error) {
+func (e *fakeEdge) Services(context.Context) (*api.Services, error) {
 	return &api.Services{Services: []api.Service{{Name: "users", Instances: 2}, {Name: "crowd", Instances: 1_000_000}}}, nil
 }
 
-func (e *standIn) Instances(_ context.Context, service string) (*api.Instances, error) {
+func (e *fakeEdge) Instances(_ context.Context, service string) (*api.Instances, error) {
 	if service != "users" {
 		return nil, fmt.Errorf("asked for the instances of %s", service)
 	}
 	return &api.Instances{Service: service, Instances: []api.Instance{{ID: "i1", Zone: "dc-az1"}, {ID: "i2", Zone: "dc-az2"}}}, nil
 }
 
-func (e *standIn) Events(ctx context.Context, _ string) iter.Seq2[api.Event, error] {
+func (e *fakeEdge) Events(ctx context.Context, _ string) iter.Seq2[api.Event, error] {
 	return func(yield func(api.Event, error) bool) {
 		for {
 			select {
@@ -118,7 +118,7 @@ func (e *standIn) Events(ctx context.Context, _ string) iter.Seq2[api.Event, err
 	}
 }
 
-func (e *standIn) Close() {}
+func (e *fakeEdge) Close() {}
 
 // hooks is a fault that does what a test says.
 type hooks struct {
@@ -178,7 +178,7 @@ func newSite(zones ...string) *site {
 		known = append(known, api.Edge{ID: zone + "-edge", Zone: "dc-" + zone})
 	}
 	for n, zone := range zones {
-		e := &standIn{
+		e := &fakeEdge{
 			zone: n, neighbour: (n + 1) % len(zones), events: make(chan api.Event, 10),
 			known: api.Federation{Edge: zone + "-edge", Edges: known},
 		}
@@ -211,7 +211,7 @@ func (s *site) runner(t *testing.T, d *Drill) *runner {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.client.close)
-	if r.who, err = takeCensus(t.Context(), s.target); err != nil {
+	if r.zones, err = newZoneIndex(t.Context(), s.target); err != nil {
 		t.Fatal(err)
 	}
 	return r

@@ -68,7 +68,7 @@ func Run(ctx context.Context, o Options) ([]*report.Run, error) {
 		return nil, err
 	}
 	defer r.client.close()
-	if err := answers(ctx, o.Target); err != nil {
+	if err := preflight(ctx, o.Target); err != nil {
 		return nil, err
 	}
 	if err := r.begin(ctx); err != nil {
@@ -76,12 +76,12 @@ func Run(ctx context.Context, o Options) ([]*report.Run, error) {
 	}
 	var runs []*report.Run
 	for n := range max(1, o.Runs) {
-		if r.who, err = takeCensus(ctx, o.Target); err != nil {
+		if r.zones, err = newZoneIndex(ctx, o.Target); err != nil {
 			return runs, fmt.Errorf("before anything was broken: %w", err)
 		}
 		o.Progress.Begin()
-		o.Progress.Say(fmt.Sprintf("run %d of %d", n+1, max(1, o.Runs)))
-		run, well := r.once(ctx, n)
+		o.Progress.Print(fmt.Sprintf("run %d of %d", n+1, max(1, o.Runs)))
+		run, well := r.runOnce(ctx, n)
 		o.Progress.End()
 		runs = append(runs, run)
 		if o.Done != nil {
@@ -102,12 +102,12 @@ type runner struct {
 	drill   *Drill
 	target  *Target
 	rate    int
-	client  sender
-	who     *census
+	client  closingSender
+	zones   *zoneIndex
 	// answers are those of each zone's instances in the first steady state.
 	answers []int
-	// patience is how long the steady state may take to hold again.
-	patience time.Duration
+	// settleTimeout is how long the steady state may take to hold again.
+	settleTimeout time.Duration
 }
 
 func newRunner(o *Options) (*runner, error) {
@@ -117,7 +117,7 @@ func newRunner(o *Options) (*runner, error) {
 	if _, err := o.build(0); err != nil {
 		return nil, err
 	}
-	r := &runner{options: o, drill: o.Drill, target: o.Target, rate: o.rate(), client: o.Target.sender, patience: settleAgain}
+	r := &runner{options: o, drill: o.Drill, target: o.Target, rate: o.rate(), client: o.Target.sender, settleTimeout: settleAgain}
 	if r.client == nil {
 		c, err := newClient(&o.Drill.Load, o.Target)
 		if err != nil {
@@ -134,11 +134,11 @@ func requests(rate int, during time.Duration) int {
 }
 
 func (r *runner) generator(during time.Duration, over func(*outcome)) *generator {
-	return &generator{rate: r.rate, count: requests(r.rate, during), plan: newPlanner(&r.drill.Load, r.target), to: r.client, over: over}
+	return &generator{rate: r.rate, count: requests(r.rate, during), plan: newPlanner(&r.drill.Load, r.target), sender: r.client, onDone: over}
 }
 
-// once is run n, from 0; well is whether another may follow.
-func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
+// runOnce is run n, from 0; well is whether another may follow.
+func (r *runner) runOnce(ctx context.Context, n int) (run *report.Run, well bool) {
 	d := r.drill
 	run = &report.Run{
 		Schema: report.Schema, Drill: d.Name, About: d.About, Target: r.target.Name, Version: r.options.Version,
@@ -154,10 +154,10 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 	defer stop(nil)
 	start := time.Now()
 	run.Started = start.UTC()
-	tell := &teller{queue: make(chan func(), maxUntold)}
+	tell := &progressWriter{queue: make(chan func(), maxQueuedLines)}
 	line := newTimeline(d, r.target, faults, start, func(what string) {
 		text := fmt.Sprintf("%5.1f s  %s", time.Since(start).Seconds(), what)
-		tell.say(func() { r.options.Progress.Say(text) })
+		tell.enqueue(func() { r.options.Progress.Print(text) })
 	})
 	var loaded, aside, played, told sync.WaitGroup
 	over := false
@@ -175,9 +175,9 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 			stop(err)
 		}
 	}
-	var counts live
+	var counts liveCounts
 	g := r.generator(d.Load.Duration, func(o *outcome) { fenced(func() { counts.add(o, *line.lost.Load()) }) })
-	watch := &watcher{start: start, who: r.who}
+	watch := &watcher{start: start, zones: r.zones}
 	watching, unwatch := context.WithCancel(ctx)
 	defer unwatch()
 	var outcomes []outcome
@@ -197,7 +197,7 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 	}
 	cause := context.Cause(loading)
 	if cause == nil {
-		cause = counts.burned(d.Budget, g.count)
+		cause = counts.checkBudget(d.Budget, g.count)
 	}
 	stop(nil)
 	played.Wait()
@@ -213,14 +213,14 @@ func (r *runner) once(ctx context.Context, n int) (run *report.Run, well bool) {
 	told.Wait()
 	r.judge(run, line, watch, outcomes)
 	if well = r.end(ctx, run, line, cause, reverted); well {
-		well = r.settle(ctx, run, start.Add(line.lastReverting()))
+		well = r.settle(ctx, run, start.Add(line.lastRevert()))
 	}
 	return run, well
 }
 
 // judge fills in what was measured.
 func (r *runner) judge(run *report.Run, line *timeline, watch *watcher, outcomes []outcome) {
-	m := measured{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, steps: line.broken(), end: r.drill.Load.Duration}
+	m := measurement{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, steps: line.begunSteps(), end: r.drill.Load.Duration}
 	s := m.sum()
 	run.Buckets, run.Faults, run.Totals, run.Recoveries = m.buckets(), line.marks(), s.Totals, m.recoveries()
 	begun := time.Duration(0)
@@ -230,7 +230,7 @@ func (r *runner) judge(run *report.Run, line *timeline, watch *watcher, outcomes
 			begun = min(begun, step.begun)
 		}
 	}
-	for _, seen := range append(watch.all(), m.felt(begun)...) {
+	for _, seen := range append(watch.all(), m.firstAffected(begun)...) {
 		if len(m.steps) > 0 && seen.At >= begun {
 			run.Detections = append(run.Detections, seen)
 		}

@@ -38,8 +38,8 @@ func TestSettles(t *testing.T) {
 		}}
 		d := testDrill(func(d *Drill) { d.Load.Duration = 800 * ms })
 		r := s.runner(t, d)
-		r.patience = time.Millisecond
-		run, well := r.once(t.Context(), 0)
+		r.settleTimeout = time.Millisecond
+		run, well := r.runOnce(t.Context(), 0)
 		if c := settled(run); well || c.OK || !strings.HasPrefix(c.Measured, "not yet: ") || !strings.Contains(c.Measured, "answered 502") {
 			t.Errorf("well %v: %+v", well, c)
 		}
@@ -99,7 +99,7 @@ func TestOnlyTheFirstRunWaits(t *testing.T) {
 // TestTooSlowToSettle: where this machine is too slow to tell, the target is not
 // to blame.
 func TestTooSlowToSettle(t *testing.T) {
-	r := &runner{patience: settleAgain}
+	r := &runner{settleTimeout: settleAgain}
 	for _, c := range []struct {
 		missing error
 		want    report.Outcome

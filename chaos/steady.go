@@ -21,8 +21,8 @@ const (
 	callTimeout = 5 * time.Second
 )
 
-// answers asks every edge and every DNS server, and names those that do not.
-func answers(ctx context.Context, t *Target) error {
+// preflight asks every edge and every DNS server, and names those that do not.
+func preflight(ctx context.Context, t *Target) error {
 	var errs []error
 	for _, e := range t.Edges {
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
@@ -69,7 +69,7 @@ func (r *runner) awaitSteady(ctx context.Context, patience time.Duration) (since
 			return since, !told, nil
 		}
 		if !told {
-			r.options.Progress.Say("not yet: " + strings.ReplaceAll(err.Error(), "\n", "; "))
+			r.options.Progress.Print("not yet: " + strings.ReplaceAll(err.Error(), "\n", "; "))
 		}
 		select {
 		case <-limited.Done():
@@ -89,7 +89,7 @@ func (e *lateError) Error() string { return e.what }
 
 // begin waits for the steady state before the first run.
 func (r *runner) begin(ctx context.Context) error {
-	r.options.Progress.Say(fmt.Sprintf("waiting for the steady state to hold for %s", r.drill.Steady.For))
+	r.options.Progress.Print(fmt.Sprintf("waiting for the steady state to hold for %s", r.drill.Steady.For))
 	_, _, err := r.awaitSteady(ctx, settleFirst)
 	if missing := new(notSteadyError); errors.As(err, &missing) {
 		return fmt.Errorf("the target is not in its steady state, so nothing was broken: %w", err)
@@ -104,8 +104,8 @@ func (r *runner) begin(ctx context.Context) error {
 // reverting began at reverted, and adds that to what is judged. No other run may
 // follow one after which it does not hold.
 func (r *runner) settle(ctx context.Context, run *report.Run, reverted time.Time) (well bool) {
-	r.options.Progress.Say(fmt.Sprintf("waiting for the steady state to hold again for %s", r.drill.Steady.For))
-	since, atOnce, err := r.awaitSteady(ctx, r.patience)
+	r.options.Progress.Print(fmt.Sprintf("waiting for the steady state to hold again for %s", r.drill.Steady.For))
+	since, atOnce, err := r.awaitSteady(ctx, r.settleTimeout)
 	if missing := new(notSteadyError); err != nil && !errors.As(err, &missing) {
 		run.Verdict, run.Reason = stopped(ctx)
 		return false
@@ -120,7 +120,7 @@ func (r *runner) settle(ctx context.Context, run *report.Run, reverted time.Time
 // judgeSettled adds the check; missing is nil for a state that holds. Where this
 // machine was too slow to tell, the target is not to blame.
 func (r *runner) judgeSettled(run *report.Run, took string, missing error) (well bool) {
-	check := report.Check{Name: steadyAgain, Goal: "within " + r.patience.String(), Measured: took, OK: missing == nil}
+	check := report.Check{Name: steadyAgain, Goal: "within " + r.settleTimeout.String(), Measured: took, OK: missing == nil}
 	if missing != nil {
 		check.Measured = "not yet: " + strings.ReplaceAll(missing.Error(), "\n", "; ")
 	}
@@ -142,7 +142,7 @@ func (r *runner) steady(ctx context.Context) error {
 	// It ends by itself: what is asked must not be cut short by patience.
 	g := r.generator(r.drill.Steady.For, func(*outcome) {})
 	outcomes := g.run(context.WithoutCancel(ctx), time.Now())
-	m := measured{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, end: r.drill.Steady.For}
+	m := measurement{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, end: r.drill.Steady.For}
 	s := m.sum()
 	var errs []error
 	if late := s.tooLate(); late != "" {
@@ -182,7 +182,7 @@ func (r *runner) steady(ctx context.Context) error {
 const fewest = 20
 
 // answers counts them by the zone of the instance.
-func (m *measured) answers() []int {
+func (m *measurement) answers() []int {
 	counts := make([]int, len(m.target.Edges))
 	for i := range m.outcomes {
 		if zone := m.outcomes[i].zone; zone >= 0 {
@@ -201,7 +201,7 @@ func total(counts []int) int {
 }
 
 // inDNS is also true of a load that does not go by DNS.
-func (m *measured) inDNS(edge int) bool {
+func (m *measurement) inDNS(edge int) bool {
 	went := false
 	for i := range m.outcomes {
 		o := &m.outcomes[i]

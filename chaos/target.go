@@ -28,8 +28,8 @@ type Target struct {
 	// Notes are said before the first run.
 	Notes []string
 
-	mayEnd bool   // by itself, which ends the context of who uses it
-	sender sender // of the load; nil: a client of its own
+	mayEnd bool          // by itself, which ends the context of who uses it
+	sender closingSender // of the load; nil: a client of its own
 }
 
 // errTargetEnded is why a run's context ends when its target has ended by

@@ -87,7 +87,7 @@ func ReadTarget(file string) (*Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &problems{file: file, places: places}
+	p := &problems{file: file, lines: places}
 	f.check(p)
 	if err := p.err(); err != nil {
 		return nil, err

@@ -39,21 +39,21 @@ func TestNobodyReads(t *testing.T) {
 		}}
 		r := s.runner(t, testDrill(func(d *Drill) { d.Load.Duration, d.Faults[0].For, d.Budget = time.Hour, 0, 0.001 }))
 		r.options.Progress = report.NewProgress(terminal, true)
-		run, well := r.once(t.Context(), 0)
+		run, well := r.runOnce(t.Context(), 0)
 		if run = s.theRun(t, []*report.Run{run}, nil, report.Aborted); well || !strings.Contains(run.Reason, "error budget is burned") {
 			t.Errorf("well %v, reason %q", well, run.Reason)
 		}
 	})
 }
 
-// TestTellerDrops what there is no room for, and says how much.
-func TestTellerDrops(t *testing.T) {
+// TestProgressWriterDrops what there is no room for, and says how much.
+func TestProgressWriterDrops(t *testing.T) {
 	out := new(said)
-	tell := &teller{queue: make(chan func(), 2)}
+	tell := &progressWriter{queue: make(chan func(), 2)}
 	told := ""
 	for n := range 4 {
-		tell.say(func() { told += strconv.Itoa(n) })
-		tell.show(func() { t.Error("shown though others wait") })
+		tell.enqueue(func() { told += strconv.Itoa(n) })
+		tell.enqueueIfIdle(func() { t.Error("shown though others wait") })
 	}
 	close(tell.queue)
 	tell.run(report.NewProgress(out, false))

@@ -36,16 +36,16 @@ type timeline struct {
 type liveStep struct {
 	Step
 	faults []*liveFault
-	what   brokenStep
+	times  stepTimes
 }
 
 // liveFault is a fault of a step and how far it is.
 type liveFault struct {
 	fault.Fault
-	mark  report.Mark
-	begun bool  // so that there may be something to revert
-	asked bool  // whether it took effect
-	idle  error // it had no effect
+	mark     report.Mark
+	begun    bool  // so that there may be something to revert
+	verified bool  // whether it took effect
+	noEffect error // it had no effect
 }
 
 // otherBinary is what a drill calls the other version of the program.
@@ -85,9 +85,9 @@ func newTimeline(d *Drill, t *Target, faults [][]fault.Fault, start time.Time, n
 			step.faults = append(step.faults, &liveFault{Fault: f, mark: report.Mark{Fault: f.String()}})
 			names = append(names, f.String())
 		}
-		step.what.name = strings.Join(names, ", then ")
+		step.times.name = strings.Join(names, ", then ")
 		for _, zone := range s.Loses {
-			step.what.loses = append(step.what.loses, t.zone(zone))
+			step.times.loses = append(step.times.loses, t.zone(zone))
 		}
 		l.steps = append(l.steps, step)
 	}
@@ -101,30 +101,30 @@ func (s *liveStep) begun() bool { return len(s.faults) > 0 && s.faults[0].begun 
 
 // publish renews lost. The caller holds mu, or nothing runs yet.
 func (l *timeline) publish() {
-	m := measured{target: l.target, steps: l.broken()}
+	m := measurement{target: l.target, steps: l.begunSteps()}
 	lost := m.lostSpans()
 	l.lost.Store(&lost)
 }
 
-// broken are the steps that have begun. The caller holds mu, or nothing runs.
-func (l *timeline) broken() []brokenStep {
-	var list []brokenStep
+// begunSteps are the steps that have begun. The caller holds mu, or nothing runs.
+func (l *timeline) begunSteps() []stepTimes {
+	var list []stepTimes
 	for _, s := range l.steps {
 		if s.begun() {
-			list = append(list, s.what)
+			list = append(list, s.times)
 		}
 	}
 	return list
 }
 
-// brokenNow names what is broken.
-func (l *timeline) brokenNow() []string {
+// activeFaults names what is broken.
+func (l *timeline) activeFaults() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var list []string
 	for _, s := range l.steps {
-		if s.begun() && s.what.back == 0 {
-			list = append(list, s.what.name)
+		if s.begun() && s.times.revertDone == 0 {
+			list = append(list, s.times.name)
 		}
 	}
 	return list
@@ -143,12 +143,12 @@ func (l *timeline) marks() []report.Mark {
 	return list
 }
 
-// lastReverting is when the last reverting began, or where there was none, now.
+// lastRevert is when the last reverting began, or where there was none, now.
 // Nothing may run any more.
-func (l *timeline) lastReverting() time.Duration {
+func (l *timeline) lastRevert() time.Duration {
 	var last time.Duration
 	for _, s := range l.steps {
-		last = max(last, s.what.reverted)
+		last = max(last, s.times.revertBegun)
 	}
 	return cmp.Or(last, l.now())
 }
@@ -194,7 +194,7 @@ func (l *timeline) injectOne(ctx context.Context, s *liveStep, f *liveFault, fir
 	l.mu.Lock()
 	f.begun, f.mark.Begun = true, l.now()
 	if first {
-		s.what.begun = f.mark.Begun
+		s.times.begun = f.mark.Begun
 		l.publish()
 	}
 	l.mu.Unlock()
@@ -218,8 +218,8 @@ func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 			continue
 		}
 		l.mu.Lock()
-		if s.what.reverted == 0 {
-			s.what.reverted = l.now()
+		if s.times.revertBegun == 0 {
+			s.times.revertBegun = l.now()
 		}
 		l.mu.Unlock()
 		l.note("revert: " + f.String())
@@ -235,8 +235,8 @@ func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 			errs = append(errs, &NotRevertedError{Fault: f.String(), Err: err})
 		} else {
 			f.mark.Reverted, f.mark.Error = l.now(), ""
-			if f.idle != nil {
-				f.mark.Error = f.idle.Error()
+			if f.noEffect != nil {
+				f.mark.Error = f.noEffect.Error()
 			}
 		}
 		l.mu.Unlock()
@@ -246,7 +246,7 @@ func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.what.back = l.now()
+	s.times.revertDone = l.now()
 	l.publish()
 	return nil
 }
@@ -255,9 +255,9 @@ func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 // overlap the last first, since it broke what the others had left.
 func (l *timeline) revert() error {
 	var errs []error
-	latest := func(a, b *liveStep) int { return cmp.Compare(b.what.begun, a.what.begun) }
+	latest := func(a, b *liveStep) int { return cmp.Compare(b.times.begun, a.times.begun) }
 	for _, s := range slices.SortedStableFunc(slices.Values(l.steps), latest) {
-		if s.begun() && s.what.back == 0 {
+		if s.begun() && s.times.revertDone == 0 {
 			errs = append(errs, l.revertStep(context.Background(), s))
 		}
 	}

@@ -34,8 +34,8 @@ type findings struct {
 
 // Checks of what goes by DNS.
 const (
-	standbyWithoutNeed = "answers of a standby without need"
-	recoveryByDNS      = "recovery by DNS"
+	prematureStandby = "answers of a standby without need"
+	recoveryByDNS    = "recovery by DNS"
 )
 
 // checks judges a run by what the drill demands.
@@ -63,13 +63,13 @@ func (d *Drill) checks(f *findings) []report.Check {
 	share("requests lost", f.Lost, f.Surviving, d.SLO.Lost)
 	add("answers of a wrong version", "0", fmt.Sprint(f.Wrong), f.Wrong == 0)
 	if d.Load.byDNS() && f.dns {
-		add(standbyWithoutNeed, "0", fmt.Sprint(f.Premature), f.Premature == 0)
+		add(prematureStandby, "0", fmt.Sprint(f.Premature), f.Premature == 0)
 	}
 	if d.SLO.Fallbacks != nil {
 		add("permissive requests answered by the baseline", fmt.Sprintf("at most %d", *d.SLO.Fallbacks), fmt.Sprint(f.fallbacks), f.fallbacks <= *d.SLO.Fallbacks)
 	}
 	atMost("p99 latency", d.SLO.P99, f.p99)
-	atMost("p99 latency of untagged requests", d.SLO.P99Untagged, f.p99Plain)
+	atMost("p99 latency of untagged requests", d.SLO.P99Untagged, f.p99Untagged)
 	var inBand, byDNS time.Duration
 	found := len(f.recoveries) > 0
 	for _, r := range f.recoveries {
@@ -98,7 +98,7 @@ func (d *Drill) checks(f *findings) []report.Check {
 func (d *Detected) judge(f *findings) report.Check {
 	c := report.Check{Name: "detected by an edge", Goal: d.goal(), Measured: "by nobody"}
 	for _, seen := range f.detections {
-		if seen.At >= f.begun && d.counts(&seen) {
+		if seen.At >= f.begun && d.matches(&seen) {
 			c.Measured = fmt.Sprintf("after %s by %s of %s: %s", round(seen.At-f.begun), seen.By, seen.Edge, seen.What)
 			c.OK = seen.At-f.begun <= d.Within
 			break
@@ -112,7 +112,7 @@ func (d *Drill) notJudged(dns bool) []string {
 	if dns || !d.Load.byDNS() {
 		return nil
 	}
-	names := []string{standbyWithoutNeed}
+	names := []string{prematureStandby}
 	if d.SLO.DNS > 0 {
 		names = append(names, recoveryByDNS)
 	}

@@ -19,28 +19,28 @@ import (
 const (
 	// connectTimeout bounds one connection, TLS included.
 	connectTimeout = time.Second
-	// maxAnswer bounds a response's body, in bytes.
-	maxAnswer = 64 << 10
+	// maxBody bounds a response's body, in bytes.
+	maxBody = 64 << 10
 )
 
-// door is one address that requests enter by, with its idle connections.
-type door struct {
-	address   string // host:port
-	tls       *tls.Config
-	reconnect int
-	patience  time.Duration // for connecting
+// connPool is one address that requests enter by, with its idle connections.
+type connPool struct {
+	address        string // host:port
+	tls            *tls.Config
+	reconnect      int
+	connectTimeout time.Duration // for connecting
 
 	mu   sync.Mutex
-	idle []*wire // the last used last
+	idle []*clientConn // the last used last
 }
 
-// newDoor is of the data listener of a URL.
-func newDoor(text string, roots *x509.CertPool, reconnect int) (*door, error) {
+// newConnPool is of the data listener of a URL.
+func newConnPool(text string, roots *x509.CertPool, reconnect int) (*connPool, error) {
 	u, err := url.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("URL of a data listener: %w", err)
 	}
-	d := &door{address: u.Host, reconnect: reconnect, patience: connectTimeout}
+	d := &connPool{address: u.Host, reconnect: reconnect, connectTimeout: connectTimeout}
 	port := "80"
 	if u.Scheme == "https" {
 		port = "443"
@@ -59,26 +59,26 @@ type response struct {
 	body   []byte
 }
 
-// ask sends a whole request and reads its response within timeout. It uses an
+// roundTrip sends a whole request and reads its response within timeout. It uses an
 // idle connection if the edge has not closed it. An idempotent request whose
 // idle connection breaks before a byte of the response is sent once more, on a
 // new one, as clients do (RFC 9112, 9.3.1); nothing else is sent twice.
-func (d *door) ask(ctx context.Context, request []byte, idempotent bool, timeout time.Duration) (response, error) {
+func (d *connPool) roundTrip(ctx context.Context, request []byte, idempotent bool, timeout time.Duration) (response, error) {
 	deadline := time.Now().Add(timeout)
 	for again := false; ; again = true {
-		var w *wire
+		var w *clientConn
 		if !again {
 			w = d.take()
 		}
 		used := w != nil
 		if !used {
 			var err error
-			if w, err = d.connect(ctx, min(timeout, d.patience)); err != nil {
+			if w, err = d.connect(ctx, min(timeout, d.connectTimeout)); err != nil {
 				return response{}, err
 			}
 		}
-		answer, keep, err := w.ask(request, deadline)
-		if err == nil && keep && w.asked < d.reconnect {
+		answer, keep, err := w.roundTrip(request, deadline)
+		if err == nil && keep && w.requests < d.reconnect {
 			d.put(w)
 			return answer, nil
 		}
@@ -91,7 +91,7 @@ func (d *door) ask(ctx context.Context, request []byte, idempotent bool, timeout
 }
 
 // take returns an idle connection that the edge has not closed; nil: none.
-func (d *door) take() *wire {
+func (d *connPool) take() *clientConn {
 	for {
 		d.mu.Lock()
 		n := len(d.idle)
@@ -102,21 +102,21 @@ func (d *door) take() *wire {
 		w := d.idle[n-1]
 		d.idle = d.idle[:n-1]
 		d.mu.Unlock()
-		if w.silent() {
+		if w.reusable() {
 			return w
 		}
 		_ = w.conn.Close() // the edge has closed it already
 	}
 }
 
-func (d *door) put(w *wire) {
+func (d *connPool) put(w *clientConn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.idle = append(d.idle, w)
 }
 
 // close closes the idle connections.
-func (d *door) close() {
+func (d *connPool) close() {
 	d.mu.Lock()
 	idle := d.idle
 	d.idle = nil
@@ -126,7 +126,7 @@ func (d *door) close() {
 	}
 }
 
-func (d *door) connect(ctx context.Context, timeout time.Duration) (*wire, error) {
+func (d *connPool) connect(ctx context.Context, timeout time.Duration) (*clientConn, error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var dialer net.Dialer
@@ -138,7 +138,7 @@ func (d *door) connect(ctx context.Context, timeout time.Duration) (*wire, error
 	if !ok {
 		return nil, errors.Join(fmt.Errorf("connect to %s: not a socket", d.address), raw.Close())
 	}
-	w := &wire{conn: raw}
+	w := &clientConn{conn: raw}
 	if w.socket, err = stream.SyscallConn(); err != nil {
 		return nil, errors.Join(err, raw.Close())
 	}
@@ -154,12 +154,12 @@ func (d *door) connect(ctx context.Context, timeout time.Duration) (*wire, error
 	return w, nil
 }
 
-// wire is one connection with one request at a time.
-type wire struct {
-	conn   net.Conn
-	socket syscall.RawConn // below TLS
-	in     *bufio.Reader
-	asked  int // requests so far
+// clientConn is one connection with one request at a time.
+type clientConn struct {
+	conn     net.Conn
+	socket   syscall.RawConn // below TLS
+	in       *bufio.Reader
+	requests int // requests so far
 }
 
 // unansweredError is of a connection that broke before a byte of the response.
@@ -170,9 +170,9 @@ func (e *unansweredError) Error() string { return e.err.Error() }
 // Unwrap returns how it broke.
 func (e *unansweredError) Unwrap() error { return e.err }
 
-// ask reports whether another request may follow on the connection.
-func (w *wire) ask(request []byte, deadline time.Time) (answer response, keep bool, err error) {
-	w.asked++
+// roundTrip reports whether another request may follow on the connection.
+func (w *clientConn) roundTrip(request []byte, deadline time.Time) (answer response, keep bool, err error) {
+	w.requests++
 	if err := w.conn.SetDeadline(deadline); err != nil {
 		return response{}, false, err
 	}
@@ -187,18 +187,18 @@ func (w *wire) ask(request []byte, deadline time.Time) (answer response, keep bo
 		return response{}, false, fmt.Errorf("read the response: %w", err)
 	}
 	answer = response{status: r.StatusCode, header: r.Header}
-	answer.body, err = io.ReadAll(io.LimitReader(r.Body, maxAnswer+1))
+	answer.body, err = io.ReadAll(io.LimitReader(r.Body, maxBody+1))
 	if err = errors.Join(err, r.Body.Close()); err != nil {
 		return answer, false, fmt.Errorf("read the body: %w", err)
 	}
-	if len(answer.body) > maxAnswer {
-		return answer, false, fmt.Errorf("a body of more than %d bytes", maxAnswer)
+	if len(answer.body) > maxBody {
+		return answer, false, fmt.Errorf("a body of more than %d bytes", maxBody)
 	}
 	return answer, !r.Close, nil
 }
 
-// silent reports that nothing has come on an idle connection, its end neither.
-func (w *wire) silent() bool {
+// reusable reports that nothing has come on an idle connection, its end neither.
+func (w *clientConn) reusable() bool {
 	if w.in.Buffered() > 0 {
 		return false
 	}

@@ -30,7 +30,7 @@ func newAsymmetricPartition(spec Spec, target any) (Fault, error) {
 		}
 	}
 	cut := drawCuts(known, primaries, standbys, spec.Seed)
-	return blocking(target, cut.words(spec.Seed), links, cut.ways()), nil
+	return blocking(target, cut.describe(spec.Seed), links, cut.links()), nil
 }
 
 // cuts are ways between nodes through which nothing gets.
@@ -55,7 +55,7 @@ func drawCuts(nodes, primaries, standbys []string, seed int64) *cuts {
 				}
 			}
 		}
-		if c.oneSided() && c.tell(primaries, standbys) {
+		if c.oneSided() && c.primaryVisible(primaries, standbys) {
 			return c
 		}
 	}
@@ -71,25 +71,25 @@ func (c *cuts) oneSided() bool {
 	return false
 }
 
-// trip reports whether a question and its answer get through.
-func (c *cuts) trip(a, b string) bool { return !c.cut[link{a, b}] && !c.cut[link{b, a}] }
+// roundTrip reports whether a question and its answer get through.
+func (c *cuts) roundTrip(a, b string) bool { return !c.cut[link{a, b}] && !c.cut[link{b, a}] }
 
-// around is [cuts.trip], or two through another node of those among, as
+// reachable is [cuts.trip], or two through another node of those among, as
 // memberlist and Serf have others ask for them.
-func (c *cuts) around(a, b string, among []string) bool {
-	return a == b || c.trip(a, b) || slices.ContainsFunc(among, func(via string) bool {
-		return via != a && via != b && c.trip(a, via) && c.trip(via, b)
+func (c *cuts) reachable(a, b string, among []string) bool {
+	return a == b || c.roundTrip(a, b) || slices.ContainsFunc(among, func(via string) bool {
+		return via != a && via != b && c.roundTrip(a, via) && c.roundTrip(via, b)
 	})
 }
 
-// tell reports whether some primary's life can be told: by every standby, itself
+// primaryVisible reports whether some primary's life can be told: by every standby, itself
 // or through another edge, or by every Consul server that may lead.
-func (c *cuts) tell(primaries, standbys []string) bool {
+func (c *cuts) primaryVisible(primaries, standbys []string) bool {
 	edges := slices.Concat(primaries, standbys)
 	leaders := c.leaders()
 	return slices.ContainsFunc(primaries, func(primary string) bool {
-		seen := !slices.ContainsFunc(standbys, func(s string) bool { return !c.around(s, primary, edges) })
-		led := !slices.ContainsFunc(leaders, func(l string) bool { return !c.around(l, primary, c.nodes) })
+		seen := !slices.ContainsFunc(standbys, func(s string) bool { return !c.reachable(s, primary, edges) })
+		led := !slices.ContainsFunc(leaders, func(l string) bool { return !c.reachable(l, primary, c.nodes) })
 		return seen || led
 	})
 }
@@ -101,7 +101,7 @@ func (c *cuts) leaders() []string {
 	for _, node := range c.nodes {
 		votes := 1
 		for _, other := range c.nodes {
-			if other != node && c.trip(node, other) {
+			if other != node && c.roundTrip(node, other) {
 				votes++
 			}
 		}
@@ -112,15 +112,15 @@ func (c *cuts) leaders() []string {
 	return list
 }
 
-// ways are what is cut, in the order of the nodes.
-func (c *cuts) ways() []link {
-	return slices.DeleteFunc(ways(c.nodes, c.nodes, false), func(way link) bool { return !c.cut[way] })
+// links are what is cut, in the order of the nodes.
+func (c *cuts) links() []link {
+	return slices.DeleteFunc(linksBetween(c.nodes, c.nodes, false), func(way link) bool { return !c.cut[way] })
 }
 
-// words have the seed, and the cuts by sender.
-func (c *cuts) words(seed int64) string {
+// describe have the seed, and the cuts by sender.
+func (c *cuts) describe(seed int64) string {
 	to := make(map[string][]string)
-	for _, way := range c.ways() {
+	for _, way := range c.links() {
 		to[way.from] = append(to[way.from], way.to)
 	}
 	var parts []string

@@ -54,7 +54,7 @@ func TestCutsTell(t *testing.T) {
 		{"no majority has anybody to lead it", apart + "az1-w1 az1-w2 az2-w1 az2-w2 w1>w2 az3>w1", true},
 		{"two that may lead reach one primary each", apart + "az1-az2 az1-w2 az2-w1 w1-w2", false},
 	} {
-		if got := cutting(t, test.cuts).tell(drawnPrimaries, drawnStandbys); got != test.want {
+		if got := cutting(t, test.cuts).primaryVisible(drawnPrimaries, drawnStandbys); got != test.want {
 			t.Errorf("%s: %t", test.text, got)
 		}
 	}
@@ -78,21 +78,21 @@ func TestDrawCuts(t *testing.T) {
 	for seed := int64(1); seed <= seeds; seed++ {
 		c := drawCuts(drawnNodes, drawnPrimaries, drawnStandbys, seed)
 		if again := drawCuts(drawnNodes, drawnPrimaries, drawnStandbys, seed); !maps.Equal(c.cut, again.cut) {
-			t.Errorf("seed %d: %s, and then %s", seed, c.words(seed), again.words(seed))
+			t.Errorf("seed %d: %s, and then %s", seed, c.describe(seed), again.describe(seed))
 		}
 		for way := range c.cut {
 			if way.from == way.to || !slices.Contains(drawnNodes, way.from) || !slices.Contains(drawnNodes, way.to) {
 				t.Errorf("seed %d cuts %v", seed, way)
 			}
 		}
-		if len(c.ways()) != len(c.cut) {
-			t.Errorf("seed %d: %d ways of %d", seed, len(c.ways()), len(c.cut))
+		if len(c.links()) != len(c.cut) {
+			t.Errorf("seed %d: %d ways of %d", seed, len(c.links()), len(c.cut))
 		}
-		if !c.oneSided() || !c.tell(drawnPrimaries, drawnStandbys) {
-			t.Errorf("seed %d: %s", seed, c.words(seed))
+		if !c.oneSided() || !c.primaryVisible(drawnPrimaries, drawnStandbys) {
+			t.Errorf("seed %d: %s", seed, c.describe(seed))
 		}
-		seen[c.words(0)] = true
-		if !c.trip("az1", "az3") && !c.trip("az2", "az3") {
+		seen[c.describe(0)] = true
+		if !c.roundTrip("az1", "az3") && !c.roundTrip("az2", "az3") {
 			hidden++
 		}
 	}
@@ -101,7 +101,7 @@ func TestDrawCuts(t *testing.T) {
 	}
 	// The smallest there may be.
 	if c := drawCuts([]string{"a", "b"}, []string{"a"}, []string{"b"}, 1); len(c.cut) != 1 {
-		t.Errorf("of two nodes: %s", c.words(1))
+		t.Errorf("of two nodes: %s", c.describe(1))
 	}
 }
 
@@ -113,11 +113,11 @@ func TestAsymmetricPartition(t *testing.T) {
 	f := create(t, spec, n)
 	same(t, "before", n.asked(), nil)
 	want := drawCuts(drawnNodes, drawnPrimaries, drawnStandbys, 7)
-	if f.String() != want.words(7) || !strings.HasPrefix(f.String(), "seed 7: nothing from az") {
+	if f.String() != want.describe(7) || !strings.HasPrefix(f.String(), "seed 7: nothing from az") {
 		t.Errorf("it is called %q", f)
 	}
 	var breaks, reverts []string
-	for _, way := range want.ways() {
+	for _, way := range want.links() {
 		breaks = append(breaks, fmt.Sprintf("block %s %s true", way.from, way.to))
 		reverts = append(reverts, fmt.Sprintf("block %s %s false", way.from, way.to))
 	}

@@ -61,7 +61,7 @@ func newBadConfiguration(spec Spec, target any) (Fault, error) {
 		return nil
 	}
 	return &plan{
-		what: fmt.Sprintf("push bad configuration (%s) to %s", spec.Flaw, list(named)),
+		name: fmt.Sprintf("push bad configuration (%s) to %s", spec.Flaw, list(named)),
 		do:   do, effect: onEdges(target, named, refused),
 	}, nil
 }

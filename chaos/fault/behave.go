@@ -9,12 +9,12 @@ func behaving(what string, spec *Spec, target any) (Fault, error) {
 	if err != nil {
 		return nil, err
 	}
-	instances, err := need[Behaving](target, "instances that misbehave when told")
+	instances, err := need[Instances](target, "instances that misbehave when told")
 	if err != nil {
 		return nil, err
 	}
 	percent, delay := spec.Percent, spec.Delay
-	return &plan{what: what + list(matched), do: func(ctx context.Context, u *undo) error {
+	return &plan{name: what + list(matched), do: func(ctx context.Context, u *undo) error {
 		for _, part := range matched {
 			// Before the call, which may have done it and yet fail.
 			u.push("let "+part+" behave", func(ctx context.Context) error { return instances.Behave(ctx, part, 0, 0) })

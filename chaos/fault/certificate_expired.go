@@ -34,7 +34,7 @@ func newCertificateExpired(spec Spec, target any) (Fault, error) {
 		}
 		return nil
 	}
-	return &plan{what: "expired certificate at " + list(named), do: do, effect: onEdges(target, named, keepsValid)}, nil
+	return &plan{name: "expired certificate at " + list(named), do: do, effect: onEdges(target, named, keepsValid)}, nil
 }
 
 // keepsValid reports an edge that has not noticed a certificate that is of no

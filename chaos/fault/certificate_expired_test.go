@@ -21,7 +21,7 @@ var (
 	_ Documents    = (*zoneMeans)(nil)
 	_ Clocks       = (*zoneMeans)(nil)
 	_ Certificates = (*zoneMeans)(nil)
-	_ Behaving     = (*zoneMeans)(nil)
+	_ Instances    = (*zoneMeans)(nil)
 )
 
 func (z *zoneMeans) asked() []string {

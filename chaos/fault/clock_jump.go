@@ -16,7 +16,7 @@ func newClockJump(spec Spec, target any) (Fault, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &plan{what: fmt.Sprintf("set the clock of %s off by %+v", list(named), spec.Jump), do: func(_ context.Context, u *undo) error {
+	return &plan{name: fmt.Sprintf("set the clock of %s off by %+v", list(named), spec.Jump), do: func(_ context.Context, u *undo) error {
 		for _, file := range files {
 			if err := swapFile(u, file, []byte(spec.Jump.String()+"\n")); err != nil {
 				return err

@@ -246,7 +246,7 @@ func TestStormSlips(t *testing.T) {
 	}
 	const slip = -1 // no edge has this instance
 	s := &storm{count: 1, zones: []string{"az1"}, edges: []*api.Client{edge, edge}}
-	s.workers.Go(func() { s.blow(t.Context(), 0, []call{{n: slip, due: time.Now()}}) })
+	s.workers.Go(func() { s.runWorker(t.Context(), 0, []stormInstance{{n: slip, due: time.Now()}}) })
 	s.workers.Wait()
 	if err := s.effect(limited(t)); err == nil || !strings.Contains(err.Error(), "broke down: panic") {
 		t.Errorf("effect: %v", err)

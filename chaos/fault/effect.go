@@ -13,8 +13,8 @@ const (
 	// effectTimeout bounds the wait for an effect. Edges look at their files
 	// once a second or more often.
 	effectTimeout = 10 * time.Second
-	// askEdges is how often an edge is asked, which has a drill's load to carry.
-	askEdges = 200 * time.Millisecond
+	// edgePollInterval is how often an edge is asked, which has a drill's load to carry.
+	edgePollInterval = 200 * time.Millisecond
 )
 
 var _ Effective = (*plan)(nil)
@@ -64,7 +64,7 @@ func onEdges(target any, zones []string, check func(*api.Federation) error) func
 			if err != nil {
 				return err
 			}
-			err = await(ctx, askEdges, func() error {
+			err = await(ctx, edgePollInterval, func() error {
 				said, err := edge.Federation(ctx)
 				if err != nil {
 					return err

@@ -16,13 +16,13 @@ func newEtcdLeaderKill(_ Spec, target any) (Fault, error) {
 	if err != nil {
 		return nil, err
 	}
-	down := &downed{processes: processes}
-	return &plan{what: "kill etcd's leader", effect: down.effect, do: func(ctx context.Context, u *undo) error {
+	down := &stoppedParts{processes: processes}
+	return &plan{name: "kill etcd's leader", effect: down.effect, do: func(ctx context.Context, u *undo) error {
 		leader, err := etcd.EtcdLeader(ctx)
 		if err != nil {
 			return fmt.Errorf("find etcd's leader: %w", err)
 		}
 		u.push("start "+leader+" again", down.start)
-		return down.end(ctx, []string{leader}, syscall.SIGKILL)
+		return down.stop(ctx, []string{leader}, syscall.SIGKILL)
 	}}, nil
 }

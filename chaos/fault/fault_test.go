@@ -18,7 +18,7 @@ type commanded struct{ asked []Spec }
 
 func (c *commanded) Command(spec Spec) (Fault, bool) {
 	c.asked = append(c.asked, spec)
-	return &plan{what: "by command"}, spec.Kind == "kill"
+	return &plan{name: "by command"}, spec.Kind == "kill"
 }
 
 // TestKinds: the kinds that drills are written with.

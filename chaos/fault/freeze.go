@@ -30,7 +30,7 @@ func newFreeze(spec Spec, target any) (Fault, error) {
 		}
 		return nil
 	}
-	return &plan{what: "freeze " + list(matched), do: do, effect: frozen(target, matched)}, nil
+	return &plan{name: "freeze " + list(matched), do: do, effect: frozen(target, matched)}, nil
 }
 
 // frozen is the effect that is there when all parts' processes are stopped;
@@ -47,7 +47,7 @@ func frozen(target any, parts []string) func(context.Context) error {
 				return err
 			}
 			// The signal is on its way until all threads have heard it.
-			if err := await(ctx, poll, func() error { return stopped(pid) }); err != nil {
+			if err := await(ctx, pollInterval, func() error { return stopped(pid) }); err != nil {
 				return fmt.Errorf("%s: %w", part, err)
 			}
 		}

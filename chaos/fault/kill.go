@@ -15,9 +15,9 @@ func newKill(spec Spec, target any) (Fault, error) {
 }
 
 func killing(what string, processes Processes, parts []string) *plan {
-	down := &downed{processes: processes}
-	return &plan{what: what, effect: down.effect, do: func(ctx context.Context, u *undo) error {
+	down := &stoppedParts{processes: processes}
+	return &plan{name: what, effect: down.effect, do: func(ctx context.Context, u *undo) error {
 		u.push("start again", down.start)
-		return down.end(ctx, parts, syscall.SIGKILL)
+		return down.stop(ctx, parts, syscall.SIGKILL)
 	}}
 }

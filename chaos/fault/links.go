@@ -52,8 +52,8 @@ func nodes(patterns, known []string) ([]string, error) {
 	return matched, err
 }
 
-// ways are the links from each of from to each of to; and back.
-func ways(from, to []string, back bool) []link {
+// linksBetween are the links from each of from to each of to; and back.
+func linksBetween(from, to []string, back bool) []link {
 	var all []link
 	add := func(way link) {
 		if way.from != way.to && !slices.Contains(all, way) {
@@ -73,7 +73,7 @@ func ways(from, to []string, back bool) []link {
 
 // onLinks does something to each of target's links, and undoes it.
 func onLinks(target any, what string, all []link, do, revert func(link) error) Fault {
-	return &plan{what: what, effect: impaired(target, all), do: func(ctx context.Context, u *undo) error {
+	return &plan{name: what, effect: impaired(target, all), do: func(ctx context.Context, u *undo) error {
 		for _, way := range all {
 			if err := ctx.Err(); err != nil {
 				return err
@@ -90,7 +90,7 @@ func onLinks(target any, what string, all []link, do, revert func(link) error) F
 
 // impaired is the effect on links, where target can tell.
 func impaired(target any, all []link) func(context.Context) error {
-	evidence, ok := target.(Evidence)
+	evidence, ok := target.(LinkChecker)
 	if !ok {
 		return nil
 	}

@@ -16,9 +16,9 @@ type network struct {
 }
 
 var (
-	_ Links   = (*network)(nil)
-	_ Slowing = (*network)(nil)
-	_ Ports   = (*network)(nil)
+	_ Links  = (*network)(nil)
+	_ Shaper = (*network)(nil)
+	_ Ports  = (*network)(nil)
 )
 
 func (n *network) note(format string, args ...any) error {

@@ -6,7 +6,7 @@ func newPartition(spec Spec, target any) (Fault, error) {
 	if err != nil {
 		return nil, err
 	}
-	return blocking(target, "part "+list(from)+" from "+list(to), links, ways(from, to, true)), nil
+	return blocking(target, "part "+list(from)+" from "+list(to), links, linksBetween(from, to, true)), nil
 }
 
 // blocking lets nothing through.

@@ -14,8 +14,8 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// poll is how often it is asked whether something has come about.
-const poll = 20 * time.Millisecond
+// pollInterval is how often it is asked whether something has come about.
+const pollInterval = 20 * time.Millisecond
 
 // parts are those of the target that patterns match.
 func parts(patterns []string, target any) (Processes, []string, error) {
@@ -48,15 +48,15 @@ func partsNamed(name string, target any) (Processes, []string, error) {
 
 func list(names []string) string { return strings.Join(names, ", ") }
 
-// downed are parts that a fault has ended and not started again.
-type downed struct {
+// stoppedParts are parts that a fault has ended and not started again.
+type stoppedParts struct {
 	processes Processes
 	parts     []string
 }
 
-// end sends signal to all parts at once and returns when they have ended. A
+// stop sends signal to all parts at once and returns when they have ended. A
 // part that had ended before is an error, and is not started again.
-func (d *downed) end(ctx context.Context, parts []string, signal syscall.Signal) error {
+func (d *stoppedParts) stop(ctx context.Context, parts []string, signal syscall.Signal) error {
 	var errs []error
 	first := len(d.parts)
 	for _, part := range parts {
@@ -67,13 +67,13 @@ func (d *downed) end(ctx context.Context, parts []string, signal syscall.Signal)
 		d.parts = append(d.parts, part)
 	}
 	for _, part := range d.parts[first:] {
-		errs = append(errs, d.ended(ctx, part))
+		errs = append(errs, d.awaitExit(ctx, part))
 	}
 	return errors.Join(errs...)
 }
 
-// ended waits for a part that has been told to end.
-func (d *downed) ended(ctx context.Context, part string) error {
+// awaitExit waits for a part that has been told to end.
+func (d *stoppedParts) awaitExit(ctx context.Context, part string) error {
 	for {
 		err := d.processes.Signal(part, 0)
 		if errors.Is(err, os.ErrProcessDone) {
@@ -82,14 +82,14 @@ func (d *downed) ended(ctx context.Context, part string) error {
 		if err != nil {
 			return fmt.Errorf("ask whether %s has ended: %w", part, err)
 		}
-		if err := pause(ctx, poll); err != nil {
+		if err := pause(ctx, pollInterval); err != nil {
 			return fmt.Errorf("wait for %s to end: %w", part, err)
 		}
 	}
 }
 
 // effect reports a part that somebody else has started again.
-func (d *downed) effect(context.Context) error {
+func (d *stoppedParts) effect(context.Context) error {
 	for _, part := range d.parts {
 		switch err := d.processes.Signal(part, 0); {
 		case err == nil:
@@ -103,13 +103,13 @@ func (d *downed) effect(context.Context) error {
 
 // start starts them all together, as members of one quorum wait for each
 // other; it keeps those that do not start.
-func (d *downed) start(ctx context.Context) error {
+func (d *stoppedParts) start(ctx context.Context) error {
 	failed := make([]error, len(d.parts))
 	var starting sync.WaitGroup
 	for n, part := range d.parts {
 		starting.Go(func() {
 			failed[n] = guard.Do(func() error {
-				if err := d.ended(ctx, part); err != nil {
+				if err := d.awaitExit(ctx, part); err != nil {
 					return err
 				}
 				return d.processes.Start(ctx, part)

@@ -98,8 +98,8 @@ func (slipping) Start(context.Context, string) error { panic("a slip") }
 // TestStartSlips: a panic is an error of the reverting, which is tried again.
 func TestStartSlips(t *testing.T) {
 	m := zonesOfParts(t)
-	down := &downed{processes: slipping{m}}
-	if err := down.end(limited(t), []string{"az1/edge"}, syscall.SIGKILL); err != nil {
+	down := &stoppedParts{processes: slipping{m}}
+	if err := down.stop(limited(t), []string{"az1/edge"}, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if err := down.start(limited(t)); err == nil || !strings.Contains(err.Error(), "start az1/edge: panic: a slip") {

@@ -48,7 +48,7 @@ func storming(spec *Spec, target any, ttl time.Duration) (Fault, error) {
 	what := fmt.Sprintf("register %d instances, %d a second, in %s", spec.Count, spec.Rate, list(named))
 	var s *storm // the latest
 	effect := func(ctx context.Context) error { return s.effect(ctx) }
-	return &plan{what: what, effect: effect, do: func(ctx context.Context, u *undo) error {
+	return &plan{name: what, effect: effect, do: func(ctx context.Context, u *undo) error {
 		s = &storm{zones: named, id: time.Now().UnixNano(), ttl: ttl, count: spec.Count}
 		for _, zone := range named {
 			edge, err := clients.Client(zone)
@@ -76,7 +76,7 @@ type storm struct {
 	tried   [stormWorkers][]int // instances that may be registered; a worker's own until it has ended
 
 	registered atomic.Int64 // instances whose last call was answered well
-	refused    atomic.Pointer[error]
+	firstError atomic.Pointer[error]
 	crashed    atomic.Pointer[error] // a worker is no more
 }
 
@@ -108,25 +108,25 @@ func (s *storm) start(ctx context.Context, rate int64) error {
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	began := time.Now()
 	for w := range stormWorkers {
-		var calls []call
+		var calls []stormInstance
 		for n := w; n < s.count; n += stormWorkers {
 			due := began.Add(time.Duration(int64(n) * int64(time.Second) / rate))
-			calls = append(calls, call{n: n, due: due, tried: n < first, registered: n < first})
+			calls = append(calls, stormInstance{n: n, due: due, tried: n < first, registered: n < first})
 		}
-		s.workers.Go(func() { s.blow(ctx, w, calls) })
+		s.workers.Go(func() { s.runWorker(ctx, w, calls) })
 	}
 	return nil
 }
 
-// call is the next one about an instance.
-type call struct {
+// stormInstance is the next one about an instance.
+type stormInstance struct {
 	n                 int
 	due               time.Time
 	tried, registered bool
 }
 
-// blow is work; the others go on where one worker cannot.
-func (s *storm) blow(ctx context.Context, worker int, calls []call) {
+// runWorker is work; the others go on where one worker cannot.
+func (s *storm) runWorker(ctx context.Context, worker int, calls []stormInstance) {
 	err := guard.Do(func() error {
 		s.work(ctx, worker, calls)
 		return nil
@@ -137,7 +137,7 @@ func (s *storm) blow(ctx context.Context, worker int, calls []call) {
 }
 
 // work makes the call that is due first, for ever.
-func (s *storm) work(ctx context.Context, worker int, calls []call) {
+func (s *storm) work(ctx context.Context, worker int, calls []stormInstance) {
 	for len(calls) > 0 {
 		next := &calls[0]
 		for n := range calls {
@@ -159,7 +159,7 @@ func (s *storm) work(ctx context.Context, worker int, calls []call) {
 			err = s.register(ctx, next.n)
 		}
 		if err != nil {
-			s.refused.CompareAndSwap(nil, &err)
+			s.firstError.CompareAndSwap(nil, &err)
 		}
 		s.confirm(next, err == nil)
 		next.due = time.Now().Add(s.ttl / 3)
@@ -168,7 +168,7 @@ func (s *storm) work(ctx context.Context, worker int, calls []call) {
 
 // confirm notes whether an instance is registered: an edge that forgot it is
 // told again.
-func (s *storm) confirm(c *call, registered bool) {
+func (s *storm) confirm(c *stormInstance, registered bool) {
 	switch {
 	case registered && !c.registered:
 		s.registered.Add(1)
@@ -178,19 +178,19 @@ func (s *storm) confirm(c *call, registered bool) {
 	c.registered = registered
 }
 
-// stormEnough is how many of its instances a storm must have registered to be
+// stormMinPercent is how many of its instances a storm must have registered to be
 // one, in percent: edges may refuse a few, or be slow.
-const stormEnough = 90
+const stormMinPercent = 90
 
 // effect waits until enough are registered.
 func (s *storm) effect(ctx context.Context) error {
-	missing := await(ctx, poll, func() error {
+	missing := await(ctx, pollInterval, func() error {
 		registered := s.registered.Load()
-		if s.crashed.Load() != nil || registered*100 >= int64(s.count)*stormEnough {
+		if s.crashed.Load() != nil || registered*100 >= int64(s.count)*stormMinPercent {
 			return nil
 		}
 		err := fmt.Errorf("%d of %d instances were registered", registered, s.count)
-		if refused := s.refused.Load(); refused != nil {
+		if refused := s.firstError.Load(); refused != nil {
 			err = fmt.Errorf("%w; the first that was refused: %w", err, *refused)
 		}
 		return err

@@ -12,10 +12,10 @@ func newRestart(spec Spec, target any) (Fault, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &plan{what: "restart " + list(matched), do: func(ctx context.Context, u *undo) error {
-		down := &downed{processes: processes}
+	return &plan{name: "restart " + list(matched), do: func(ctx context.Context, u *undo) error {
+		down := &stoppedParts{processes: processes}
 		u.push("start again", down.start)
-		if err := down.end(ctx, matched, syscall.SIGTERM); err != nil {
+		if err := down.stop(ctx, matched, syscall.SIGTERM); err != nil {
 			return err
 		}
 		if err := pause(ctx, spec.Delay); err != nil {

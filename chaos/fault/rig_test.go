@@ -196,7 +196,7 @@ func (m *machine) Start(ctx context.Context, part string) error {
 		if err == nil {
 			return conn.Close()
 		}
-		if pause(ctx, poll) != nil {
+		if pause(ctx, pollInterval) != nil {
 			_ = next.command.Process.Kill() // it may have ended by now
 			<-next.ended
 			return err
@@ -314,6 +314,6 @@ func eventually(t testing.TB, what string, check func() error) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%s: %v", what, err)
 		}
-		time.Sleep(poll)
+		time.Sleep(pollInterval)
 	}
 }

@@ -36,9 +36,9 @@ func newRollingUpgrade(spec Spec, target any) (Fault, error) {
 	} else if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 		return nil, fmt.Errorf("binary %s is not a program", spec.Binary)
 	}
-	return &plan{what: "upgrade " + list(matched) + " to " + spec.Binary, do: func(ctx context.Context, u *undo) error {
+	return &plan{name: "upgrade " + list(matched) + " to " + spec.Binary, do: func(ctx context.Context, u *undo) error {
 		for n, part := range matched {
-			up := &upgrade{part: part, down: downed{processes: processes}, binaries: binaries, clients: clients}
+			up := &upgrade{part: part, down: stoppedParts{processes: processes}, binaries: binaries, clients: clients}
 			if n > 0 {
 				up.rest = spec.Delay
 				if err := pause(ctx, up.rest); err != nil {
@@ -57,7 +57,7 @@ func newRollingUpgrade(spec Spec, target any) (Fault, error) {
 // upgrade is one part on its way to another program.
 type upgrade struct {
 	part     string
-	down     downed
+	down     stoppedParts
 	binaries Binaries
 	clients  Clients
 	rest     time.Duration // between this part and the one before it, either way
@@ -69,7 +69,7 @@ func (p *upgrade) to(ctx context.Context, binary string) error {
 	if err := p.binaries.SetBinary(p.part, binary); err != nil {
 		return err
 	}
-	if err := p.down.end(ctx, []string{p.part}, syscall.SIGTERM); err != nil {
+	if err := p.down.stop(ctx, []string{p.part}, syscall.SIGTERM); err != nil {
 		p.replaced = len(p.down.parts) > 0
 		return err
 	}
@@ -89,7 +89,7 @@ func (p *upgrade) back(ctx context.Context) error {
 	}
 	if !p.returned {
 		if len(p.down.parts) == 0 {
-			err := p.down.end(ctx, []string{p.part}, syscall.SIGTERM)
+			err := p.down.stop(ctx, []string{p.part}, syscall.SIGTERM)
 			if errors.Is(err, os.ErrProcessDone) { // the other program has crashed
 				p.down.parts, err = []string{p.part}, nil
 			}
@@ -124,7 +124,7 @@ func (p *upgrade) ready(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if pause(ctx, poll) != nil {
+		if pause(ctx, pollInterval) != nil {
 			return fmt.Errorf("wait for %s to be ready: %w", p.part, err)
 		}
 	}

@@ -10,13 +10,13 @@ import (
 
 // Bounds of what a drill may ask for.
 const (
-	maxDelay = time.Minute
-	maxJump  = 10 * 365 * 24 * time.Hour
-	maxCount = 100_000
-	maxRate  = 10_000 // registrations/s
-	minSpace = 1 << 20
-	maxCPU   = 10_000 // percent: a hundred CPUs
-	maxSeed  = 1 << 53
+	maxDelay  = time.Minute
+	maxJump   = 10 * 365 * 24 * time.Hour
+	maxCount  = 100_000
+	maxRate   = 10_000 // registrations/s
+	minMemory = 1 << 20
+	maxCPU    = 10_000 // percent: a hundred CPUs
+	maxSeed   = 1 << 53
 )
 
 // kind is how faults of one kind are made.
@@ -40,7 +40,7 @@ func (s *Spec) given() map[string]field {
 		"rate":    {s.Rate != 0, within(s.Rate, 1, 1<<40), "1 and more"},
 		"jump":    {s.Jump != 0, within(int64(s.Jump), -int64(maxJump), int64(maxJump)), "ten years either way"},
 		"count":   {s.Count != 0, within(int64(s.Count), 1, maxCount), fmt.Sprintf("1 to %d", maxCount)},
-		"memory":  {s.Memory != 0, within(s.Memory, minSpace, 1<<50), fmt.Sprintf("bytes, %d and more", minSpace)},
+		"memory":  {s.Memory != 0, within(s.Memory, minMemory, 1<<50), fmt.Sprintf("bytes, %d and more", minMemory)},
 		"cpu":     {s.CPU != 0, within(int64(s.CPU), 1, maxCPU), fmt.Sprintf("1 to %d", maxCPU)},
 		"port":    {s.Port != 0, within(int64(s.Port), 1, 65535), "1 to 65535"},
 		"binary":  {s.Binary != "", true, ""},

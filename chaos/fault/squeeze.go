@@ -43,10 +43,10 @@ func squeezing(what string, spec *Spec, target any, s *squeeze) (Fault, error) {
 		return nil, err
 	}
 	// Whether there are cgroups is known before anything is broken.
-	if _, err := s.home(os.Getpid()); err != nil {
+	if _, err := s.locate(os.Getpid()); err != nil {
 		return nil, err
 	}
-	return &plan{what: what + list(matched), do: func(_ context.Context, u *undo) error {
+	return &plan{name: what + list(matched), do: func(_ context.Context, u *undo) error {
 		for n, part := range matched {
 			pid, err := pids.Pid(part)
 			if err != nil {
@@ -60,15 +60,15 @@ func squeezing(what string, spec *Spec, target any, s *squeeze) (Fault, error) {
 	}}, nil
 }
 
-// home is where a process's cgroup is, and where one for it may be made.
-type home struct {
+// cgroupDirs is where a process's cgroup is, and where one for it may be made.
+type cgroupDirs struct {
 	unified bool   // cgroup v2
 	own     string // folder of the cgroup that the process is in
 	parent  string // folder to make the new one in
 }
 
-// home finds them, or says that there are none to be had.
-func (s *squeeze) home(pid int) (*home, error) {
+// locate finds them, or says that there are none to be had.
+func (s *squeeze) locate(pid int) (*cgroupDirs, error) {
 	proc := s.proc
 	if proc == "" {
 		proc = "/proc"
@@ -96,7 +96,7 @@ func (s *squeeze) home(pid int) (*home, error) {
 
 // find prefers v1, where a controller is that is not in v2. Lines of
 // cgroup(7), "id:controllers:path", and of mountinfo, proc_pid_mountinfo(5).
-func (s *squeeze) find(mounts, memberships string) (*home, error) {
+func (s *squeeze) find(mounts, memberships string) (*cgroupDirs, error) {
 	for line := range strings.Lines(memberships) {
 		fields := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
 		if len(fields) < 3 {
@@ -114,7 +114,7 @@ func (s *squeeze) find(mounts, memberships string) (*home, error) {
 		if err != nil || below == ".." || strings.HasPrefix(below, "../") {
 			continue // its cgroup is not to be seen from here
 		}
-		h := &home{unified: unified, own: filepath.Join(point, below)}
+		h := &cgroupDirs{unified: unified, own: filepath.Join(point, below)}
 		h.parent = h.own
 		if unified {
 			// A cgroup with processes cannot have limited ones below it
@@ -158,7 +158,7 @@ func hasWord(text, separator, word string) bool {
 
 // apply makes the cgroup, sets its limits and moves the process into it.
 func (s *squeeze) apply(u *undo, pid int, name string) error {
-	h, err := s.home(pid)
+	h, err := s.locate(pid)
 	if err != nil {
 		return err
 	}
@@ -255,7 +255,7 @@ func removeGroup(ctx context.Context, group string) error {
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if !errors.Is(err, syscall.EBUSY) || pause(ctx, poll) != nil {
+		if !errors.Is(err, syscall.EBUSY) || pause(ctx, pollInterval) != nil {
 			return err
 		}
 	}

@@ -24,7 +24,7 @@ func membership(t *testing.T, pid int) string {
 // leftovers are the cgroups that this process has made and that are there.
 func leftovers(t *testing.T, s *squeeze) []string {
 	t.Helper()
-	h, err := s.home(os.Getpid())
+	h, err := s.locate(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestSqueezeKills(t *testing.T) {
 // that lives has made is not.
 func TestSqueezeSweeps(t *testing.T) {
 	m := newMachine(t, "az1/edge", "az2/edge")
-	h, err := (&squeeze{controller: "cpu"}).home(os.Getpid())
+	h, err := (&squeeze{controller: "cpu"}).locate(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +230,7 @@ func TestSqueezeHomes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		h, err := (&squeeze{controller: "cpu", proc: proc}).home(7)
+		h, err := (&squeeze{controller: "cpu", proc: proc}).locate(7)
 		if test.own == "" {
 			if !errors.Is(err, ErrUnsupported) || !strings.Contains(err.Error(), "controller cpu") {
 				t.Errorf("%s: %+v, %v", test.name, h, err)
@@ -242,11 +242,11 @@ func TestSqueezeHomes(t *testing.T) {
 		} else if h.own != filepath.Join(root, test.own) || h.parent != filepath.Join(root, test.parent) {
 			t.Errorf("%s: %+v", test.name, h)
 		}
-		if _, err := (&squeeze{controller: "cpu", proc: proc}).home(8); err == nil || errors.Is(err, ErrUnsupported) {
+		if _, err := (&squeeze{controller: "cpu", proc: proc}).locate(8); err == nil || errors.Is(err, ErrUnsupported) {
 			t.Errorf("%s: a process that has ended: %v", test.name, err)
 		}
 	}
-	if _, err := (&squeeze{controller: "cpu", proc: filepath.Join(root, "no-proc")}).home(7); !errors.Is(err, ErrUnsupported) {
+	if _, err := (&squeeze{controller: "cpu", proc: filepath.Join(root, "no-proc")}).locate(7); !errors.Is(err, ErrUnsupported) {
 		t.Errorf("without /proc: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ func TestSqueezeUnified(t *testing.T) {
 		{controller: "pids", v2: []setting{{"pids.max", "64"}}},
 		{controller: "hugetlb", v2: []setting{{"hugetlb.2MB.max", "0"}}},
 	} {
-		h, err := s.home(os.Getpid())
+		h, err := s.locate(os.Getpid())
 		if err != nil || !h.unified {
 			continue // v1 has it, or this kernel has not
 		}
@@ -41,7 +41,7 @@ func TestSqueezeUnified(t *testing.T) {
 			if err := writeFile(filepath.Join(own, "cgroup.procs"), strconv.Itoa(pid)); err != nil {
 				t.Error(err)
 			}
-			if found, err := s.home(pid); err != nil || found.own != own || found.parent != above {
+			if found, err := s.locate(pid); err != nil || found.own != own || found.parent != above {
 				t.Errorf("its home is %+v, %v", found, err)
 			}
 			squeezed(t, s, pid)
@@ -55,7 +55,7 @@ func TestSqueezeUnified(t *testing.T) {
 // squeezed squeezes a process and reverts it.
 func squeezed(t *testing.T, s *squeeze, pid int) {
 	t.Helper()
-	h, err := s.home(pid)
+	h, err := s.locate(pid)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,17 +31,17 @@ type (
 		Block(from, to string, on bool) error
 		Lose(from, to string, percent int) error
 	}
-	// Slowing delays a link, and bounds it in bytes/s; 0, 0 ends it.
-	Slowing interface {
+	// Shaper delays a link, and bounds it in bytes/s; 0, 0 ends it.
+	Shaper interface {
 		Slow(from, to string, delay time.Duration, bytesPerSecond int64) error
 	}
 	// Ports blocks UDP and TCP to one port.
 	Ports interface {
 		BlockPort(from, to string, port int, on bool) error
 	}
-	// Evidence asks the network itself whether a link is as it was told to be:
+	// LinkChecker asks the network itself whether a link is as it was told to be:
 	// nil, or what is missing. A link that was told nothing is an error.
-	Evidence interface {
+	LinkChecker interface {
 		Impaired(ctx context.Context, from, to string) error
 	}
 	// Pids knows the process of a part.
@@ -64,9 +64,9 @@ type (
 	Clocks interface {
 		ClockFile(zone string) string
 	}
-	// Behaving lets an instance fail percent of its requests and be slow; 0, 0
+	// Instances lets an instance fail percent of its requests and be slow; 0, 0
 	// ends it.
-	Behaving interface {
+	Instances interface {
 		Behave(ctx context.Context, part string, errorPercent int, delay time.Duration) error
 	}
 	// Binaries sets the program of a part's next start; "" is the target's own.

@@ -38,7 +38,7 @@ func (u *undo) revert(ctx context.Context) error {
 
 // plan is a fault: what to do, and what has been done.
 type plan struct {
-	what string
+	name string
 	do   func(ctx context.Context, u *undo) error
 	// effect says what is missing of it once it is done; nil: nothing can.
 	effect func(ctx context.Context) error
@@ -47,21 +47,21 @@ type plan struct {
 
 var _ Fault = (*plan)(nil)
 
-func (p *plan) String() string { return p.what }
+func (p *plan) String() string { return p.name }
 
 func (p *plan) Inject(ctx context.Context) error {
 	if len(p.undo.steps) > 0 {
-		return fmt.Errorf("%s: it is broken already", p.what)
+		return fmt.Errorf("%s: it is broken already", p.name)
 	}
 	if err := p.do(ctx, &p.undo); err != nil {
-		return fmt.Errorf("inject: %s: %w", p.what, err)
+		return fmt.Errorf("inject: %s: %w", p.name, err)
 	}
 	return nil
 }
 
 func (p *plan) Revert(ctx context.Context) error {
 	if err := p.undo.revert(ctx); err != nil {
-		return fmt.Errorf("revert: %s: %w", p.what, err)
+		return fmt.Errorf("revert: %s: %w", p.name, err)
 	}
 	return nil
 }

@@ -108,11 +108,11 @@ func (a *authority) keyOf(files keyPair) (*ecdsa.PrivateKey, error) {
 }
 
 func writePEM(path, kind string, der []byte) error {
-	return replace(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+	return writeAtomically(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 }
 
-// replace writes a file in one step: who follows it reads no half of it.
-func replace(path string, content []byte) error {
+// writeAtomically writes a file in one step: who follows it reads no half of it.
+func writeAtomically(path string, content []byte) error {
 	part := path + ".part"
 	if err := os.WriteFile(part, content, 0o600); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)

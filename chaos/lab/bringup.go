@@ -12,7 +12,7 @@ const pollInterval = 50 * time.Millisecond
 // bringUp starts etcd, then the edges, then the instances, and waits for each
 // to answer. A child that ends meanwhile fails it at once.
 func (l *Lab) bringUp(ctx context.Context) error {
-	if err := l.equip(); err != nil {
+	if err := l.configure(); err != nil {
 		return err
 	}
 	for _, stage := range []struct {
@@ -71,29 +71,29 @@ func (l *Lab) await(ctx context.Context, what string, check func(context.Context
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waited in vain for %s: %w", what, err)
-		case d := <-l.deaths:
+		case d := <-l.exits:
 			return fmt.Errorf("%s died while starting: %s; its last lines are above", d.part.name, d.process.describe())
 		case <-ticker.C:
 		}
 	}
 }
 
-// endAll ends the instances first, so that they can drain and deregister, then
+// stopAll ends the instances first, so that they can drain and deregister, then
 // the edges, then what they lean on. A cluster's members are killed: each would
 // wait for the others to take over.
-func (l *Lab) endAll() {
+func (l *Lab) stopAll() {
 	l.mu.Lock()
 	close(l.ended) // under the lock: what starts later is refused
 	l.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*grace)
 	defer cancel()
-	end(ctx, l.processes(instancePart))
-	end(ctx, l.processes(edgePart))
+	terminate(ctx, l.processes(instancePart))
+	terminate(ctx, l.processes(edgePart))
 	if l.network != nil {
 		cancel()
 	}
-	end(ctx, l.processes(etcdPart))
-	end(ctx, l.processes(consulPart))
+	terminate(ctx, l.processes(etcdPart))
+	terminate(ctx, l.processes(consulPart))
 	l.watchers.Wait()
 }
 

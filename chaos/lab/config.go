@@ -267,7 +267,7 @@ func (l *Lab) writeSecrets() (err error) {
 		"tokens":     "write " + l.token,
 		"token":      l.token,
 	} {
-		if err := replace(l.secretFile(name), []byte(text+"\n")); err != nil {
+		if err := writeAtomically(l.secretFile(name), []byte(text+"\n")); err != nil {
 			return err
 		}
 	}

@@ -83,10 +83,10 @@ func checkConsul(path string) error {
 	return nil
 }
 
-// equipConsul writes the settings of one server. There is one in every node,
+// configureConsul writes the settings of one server. There is one in every node,
 // five with two witnesses: three of them decide, so that the quorum outlives
 // both primaries.
-func (l *Lab) equipConsul(p *part) error {
+func (l *Lab) configureConsul(p *part) error {
 	var servers []string
 	for _, node := range l.Nodes() {
 		servers = append(servers, l.host(node))
@@ -112,18 +112,18 @@ func (l *Lab) equipConsul(p *part) error {
 	}
 	file := filepath.Join(folder, "agent.json")
 	p.address, p.args = loopback(consulPort), []string{"agent", "-config-file", file}
-	return replace(file, settings)
+	return writeAtomically(file, settings)
 }
 
 // consulLeads reports a Consul server that has no leader, or not all others.
 func (l *Lab) consulLeads(ctx context.Context) error {
 	for _, node := range l.Nodes() {
 		var leader string
-		if err := l.inside(ctx, node, http.MethodGet, loopback(consulPort), "/v1/status/leader", nil, &leader); err != nil {
+		if err := l.callFrom(ctx, node, http.MethodGet, loopback(consulPort), "/v1/status/leader", nil, &leader); err != nil {
 			return fmt.Errorf("%s's Consul: %w", node, err)
 		}
 		var peers []string
-		if err := l.inside(ctx, node, http.MethodGet, loopback(consulPort), "/v1/status/peers", nil, &peers); err != nil {
+		if err := l.callFrom(ctx, node, http.MethodGet, loopback(consulPort), "/v1/status/peers", nil, &peers); err != nil {
 			return fmt.Errorf("%s's Consul: %w", node, err)
 		}
 		if leader == "" || len(peers) != len(l.Nodes()) {

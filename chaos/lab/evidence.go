@@ -35,7 +35,7 @@ func (n *network) impaired(ctx context.Context, way pair) error {
 		return errors.New("nothing is wrong with it")
 	}
 	if told.blocked || told.slow() {
-		if err := n.led(ctx, way, told.blocked); err != nil {
+		if err := n.checkRoute(ctx, way, told.blocked); err != nil {
 			return err
 		}
 	}
@@ -54,9 +54,9 @@ func (n *network) impaired(ctx context.Context, way pair) error {
 	return nil
 }
 
-// led reports packets of a way that the router leads elsewhere than to nowhere,
+// checkRoute reports packets of a way that the router leads elsewhere than to nowhere,
 // or to the relay.
-func (n *network) led(ctx context.Context, way pair, nowhere bool) error {
+func (n *network) checkRoute(ctx context.Context, way pair, nowhere bool) error {
 	route, err := n.ask(ctx, "ip", "route", "get", n.address(way.to), "from", n.address(way.from), "iif", way.from)
 	switch {
 	case nowhere && err == nil:

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc"
 )
 
-// inside sends one HTTP request from within a node, whatever is wrong between
+// callFrom sends one HTTP request from within a node, whatever is wrong between
 // the nodes, and decodes the answer unless into is nil.
-func (l *Lab) inside(ctx context.Context, node, method, address, path string, body, into any) (err error) {
+func (l *Lab) callFrom(ctx context.Context, node, method, address, path string, body, into any) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var content io.Reader
@@ -119,7 +119,7 @@ func (l *Lab) Behave(ctx context.Context, name string, errorPercent int, delay t
 		return err
 	}
 	body := map[string]any{"error_percent": errorPercent, "delay": delay.String()}
-	if err := l.inside(ctx, p.node, http.MethodPut, address, "/chaos", body, nil); err != nil {
+	if err := l.callFrom(ctx, p.node, http.MethodPut, address, "/chaos", body, nil); err != nil {
 		return fmt.Errorf("tell %s how to behave: %w", name, err)
 	}
 	return nil

@@ -124,15 +124,15 @@ type Lab struct {
 	token     string
 
 	parts    []*part
-	deaths   chan death
+	exits    chan exit
 	ended    chan struct{} // closed when nobody hears of deaths any more
 	watchers sync.WaitGroup
 
 	mu sync.Mutex // guards what part says
 }
 
-// death is the end of a part's process.
-type death struct {
+// exit is the end of a part's process.
+type exit struct {
 	part    *part
 	process *process
 }
@@ -149,7 +149,7 @@ func New(opts Options) (*Lab, error) {
 	}
 	l := &Lab{
 		opts: opts, dir: opts.DataDir, out: &lineWriter{out: opts.Output, width: width},
-		deaths: make(chan death), ended: make(chan struct{}),
+		exits: make(chan exit), ended: make(chan struct{}),
 	}
 	if opts.Namespaces {
 		if err := checkNamespaces(); err != nil {
@@ -196,7 +196,7 @@ func (l *Lab) Run(ctx context.Context) (err error) {
 	l.spawner = newSpawner()
 	go l.spawner.run()
 	defer l.spawner.stop()
-	defer l.endAll()
+	defer l.stopAll()
 
 	limit := readyTimeout
 	if l.opts.Namespaces {
@@ -217,7 +217,7 @@ func (l *Lab) Run(ctx context.Context) (err error) {
 		select {
 		case <-ctx.Done():
 			return nil
-		case d := <-l.deaths:
+		case d := <-l.exits:
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -230,7 +230,7 @@ func (l *Lab) Run(ctx context.Context) (err error) {
 }
 
 // failed reports whether nobody wanted that process to end.
-func (l *Lab) failed(d death) bool {
+func (l *Lab) failed(d exit) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	expected := d.part.expected || d.part.process != d.process
@@ -285,7 +285,7 @@ func (l *Lab) openNetwork(ctx context.Context) (stop func() error, err error) {
 	relayed := make(chan struct{})
 	go func() {
 		defer close(relayed)
-		l.network.relay.broke(guard.Do(l.network.relay.run))
+		l.network.relay.fail(guard.Do(l.network.relay.run))
 	}()
 	return func() error {
 		err := l.network.close()

@@ -165,8 +165,8 @@ func (n *network) within(node string, do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		err := visit(n.namespace(node), do)
-		if !errors.Is(err, errAway) {
+		err := inNamespace(n.namespace(node), do)
+		if !errors.Is(err, errStuckInNamespace) {
 			runtime.UnlockOSThread()
 		} // else the thread ends with this goroutine, and nothing else runs on it
 		done <- err
@@ -184,13 +184,13 @@ func (n *network) dial(ctx context.Context, node, address string) (conn net.Conn
 	return conn, err
 }
 
-// errAway: a thread did not get back into its own namespace.
-var errAway = errors.New("return from a namespace")
+// errStuckInNamespace: a thread did not get back into its own namespace.
+var errStuckInNamespace = errors.New("return from a namespace")
 
-// visit runs do in a namespace, on the calling thread, which must be locked. It
+// inNamespace runs do in a namespace, on the calling thread, which must be locked. It
 // comes back: a main thread that stayed would show its namespace as that of the
 // whole process (/proc/self/net), and keep it alive.
-func visit(namespace string, do func() error) error {
+func inNamespace(namespace string, do func() error) error {
 	home, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return fmt.Errorf("enter namespace %s: %w", namespace, err)
@@ -206,7 +206,7 @@ func visit(namespace string, do func() error) error {
 	}
 	err = guard.Do(do)
 	if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back != nil {
-		err = errors.Join(err, fmt.Errorf("%w %s: %w", errAway, namespace, back))
+		err = errors.Join(err, fmt.Errorf("%w %s: %w", errStuckInNamespace, namespace, back))
 	}
 	return err
 }

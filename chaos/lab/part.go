@@ -222,7 +222,7 @@ func (l *Lab) start(p *part) (*process, error) {
 	l.watchers.Go(func() {
 		<-process.exited
 		select {
-		case l.deaths <- death{p, process}:
+		case l.exits <- exit{p, process}:
 		case <-l.ended:
 		}
 	})

@@ -173,7 +173,7 @@ func testBehave(t *testing.T, s *started) {
 	address, err := s.addressOf(p)
 	done(t, err)
 	get := func() error {
-		return s.inside(t.Context(), "az1", http.MethodGet, address, "/api/v1/users/1", nil, nil)
+		return s.callFrom(t.Context(), "az1", http.MethodGet, address, "/api/v1/users/1", nil, nil)
 	}
 	// A busy machine may not answer a call in its time.
 	eventually(t, "it answers", get)
@@ -249,7 +249,7 @@ func testClockAndDocuments(t *testing.T, s *started) {
 	file := s.Documents("az1")
 	text, err := os.ReadFile(file)
 	done(t, err)
-	done(t, replace(file, bytes.ReplaceAll(text, []byte(`"GET", "POST"`), []byte(`"GET"`))))
+	done(t, writeAtomically(file, bytes.ReplaceAll(text, []byte(`"GET", "POST"`), []byte(`"GET"`))))
 	eventually(t, "az1 applies them in the future", func() error {
 		f, err := applied("az1")
 		if err == nil && time.Until(f.Documents.AppliedAt) < 900*time.Hour {
@@ -265,7 +265,7 @@ func testClockAndDocuments(t *testing.T, s *started) {
 		return err
 	})
 	done(t, os.Remove(s.ClockFile("az1")))
-	done(t, replace(file, text))
+	done(t, writeAtomically(file, text))
 	eventually(t, "az1 applies the old ones now", func() error {
 		f, err := applied("az1")
 		if err == nil && (time.Until(f.Documents.AppliedAt) > time.Hour || f.Documents.Hash != before.Documents.Hash) {

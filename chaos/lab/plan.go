@@ -51,31 +51,31 @@ func (l *Lab) program(p *part) string {
 	return l.opts.Binary
 }
 
-// equip gives each part its arguments, and the settings that they name.
-func (l *Lab) equip() error {
+// configure gives each part its arguments, and the settings that they name.
+func (l *Lab) configure() error {
 	if err := l.writeConfig(); err != nil {
 		return err
 	}
 	for _, p := range l.parts {
 		switch p.kind {
 		case etcdPart:
-			l.equipEtcd(p)
+			l.configureEtcd(p)
 		case consulPart:
-			if err := l.equipConsul(p); err != nil {
+			if err := l.configureConsul(p); err != nil {
 				return err
 			}
 		case edgePart:
 			z, _ := l.zone(p.node)
 			p.address, p.args = l.at(p.node, z.Data), []string{"edge", "-c", l.edgeFile(z), "--clock-file", l.ClockFile(z.Name)}
 		case instancePart:
-			l.equipInstance(p)
+			l.configureInstance(p)
 		}
 	}
 	return nil
 }
 
-// equipEtcd makes one member of each zone's in namespaces, else the only one.
-func (l *Lab) equipEtcd(p *part) {
+// configureEtcd makes one member of each zone's in namespaces, else the only one.
+func (l *Lab) configureEtcd(p *part) {
 	if !l.opts.Namespaces {
 		p.address = loopback(l.opts.Etcd)
 		p.args = []string{
@@ -94,9 +94,9 @@ func (l *Lab) equipEtcd(p *part) {
 	}
 }
 
-// equipInstance has an instance of the sample service register with its own
+// configureInstance has an instance of the sample service register with its own
 // zone's edge, and move on from there.
-func (l *Lab) equipInstance(p *part) {
+func (l *Lab) configureInstance(p *part) {
 	z, _ := l.zone(p.node)
 	edges := []string{l.Edge(p.node).Admin}
 	for _, other := range l.opts.Zones {

@@ -79,7 +79,7 @@ func (s *spawner) start(name, namespace, binary string, args []string, out *line
 			started <- guard.Do(p.command.Start)
 			return
 		}
-		started <- visit(namespace, p.command.Start) // the child inherits it
+		started <- inNamespace(namespace, p.command.Start) // the child inherits it
 	}
 	select {
 	case s.requests <- launch:
@@ -145,9 +145,9 @@ func (p *process) describe() string {
 	return p.err.Error()
 }
 
-// end asks all processes to end, waits, and kills those that do not in time or
+// terminate asks all processes to end, waits, and kills those that do not in time or
 // when ctx ends.
-func end(ctx context.Context, processes []*process) {
+func terminate(ctx context.Context, processes []*process) {
 	for _, p := range processes {
 		if p.running() {
 			_ = p.command.Process.Signal(syscall.SIGTERM)

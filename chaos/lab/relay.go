@@ -35,17 +35,17 @@ type relay struct {
 	device io.ReadWriteCloser
 
 	mu     sync.Mutex
-	ways   map[flow]*way // mu
-	closed bool          // mu
-	broken error         // mu; see failed
+	queues map[flow]*delayQueue // mu
+	closed bool                 // mu
+	err    error                // mu; see failed
 	ending chan struct{}
 	wg     sync.WaitGroup
 }
 
 type flow struct{ from, to netip.Addr }
 
-// way is a line that packets of one flow stand in.
-type way struct {
+// delayQueue is a line that packets of one flow stand in.
+type delayQueue struct {
 	queue   chan packet
 	carried atomic.Int64
 	dropped atomic.Int64 // beyond the queue, or refused by the device
@@ -62,7 +62,7 @@ type packet struct {
 }
 
 func newRelay(device io.ReadWriteCloser) *relay {
-	return &relay{device: device, ways: make(map[flow]*way), ending: make(chan struct{})}
+	return &relay{device: device, queues: make(map[flow]*delayQueue), ending: make(chan struct{})}
 }
 
 // openRelay makes the relay's device in the router's namespace.
@@ -105,16 +105,16 @@ func openTUN(name string) (*os.File, error) {
 func (r *relay) set(key flow, delay time.Duration, rate int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.ways[key]
+	w := r.queues[key]
 	if w == nil && !r.closed {
-		w = &way{queue: make(chan packet, relayQueue)}
-		r.ways[key] = w
+		w = &delayQueue{queue: make(chan packet, relayQueue)}
+		r.queues[key] = w
 		r.wg.Go(func() {
 			err := guard.Do(func() error {
 				r.release(w)
 				return nil
 			})
-			r.broke(err)
+			r.fail(err)
 		})
 	}
 	if w != nil {
@@ -122,25 +122,25 @@ func (r *relay) set(key flow, delay time.Duration, rate int64) {
 	}
 }
 
-// broke notes why packets are not given back any more, unless err is nil.
-func (r *relay) broke(err error) {
+// fail notes why packets are not given back any more, unless err is nil.
+func (r *relay) fail(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.broken = errors.Join(r.broken, err)
+	r.err = errors.Join(r.err, err)
 }
 
 // failed is what broke was told.
 func (r *relay) failed() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.broken
+	return r.err
 }
 
 // counts are the packets of one flow so far.
 func (r *relay) counts(key flow) (carried, dropped int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.ways[key]
+	w := r.queues[key]
 	if w == nil {
 		return 0, 0
 	}
@@ -160,19 +160,19 @@ func (r *relay) run() error {
 				return fmt.Errorf("read packets of slow links: %w", err)
 			}
 		}
-		r.take(buffer[:n])
+		r.enqueue(buffer[:n])
 	}
 }
 
-// take puts a packet in its line. The router sends IPv4 of slow ways alone;
+// enqueue puts a packet in its line. The router sends IPv4 of slow ways alone;
 // whatever else comes is not for anybody.
-func (r *relay) take(data []byte) {
+func (r *relay) enqueue(data []byte) {
 	from, to, ok := addresses(data)
 	if !ok {
 		return
 	}
 	r.mu.Lock()
-	w := r.ways[flow{from, to}]
+	w := r.queues[flow{from, to}]
 	r.mu.Unlock()
 	if w != nil {
 		w.push(time.Now(), data)
@@ -187,7 +187,7 @@ func addresses(data []byte) (from, to netip.Addr, ok bool) {
 	return netip.AddrFrom4([4]byte(data[12:])), netip.AddrFrom4([4]byte(data[16:])), true
 }
 
-func (w *way) set(delay time.Duration, rate int64) {
+func (w *delayQueue) set(delay time.Duration, rate int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.delay, w.rate, w.free = delay, rate, time.Time{}
@@ -195,7 +195,7 @@ func (w *way) set(delay time.Duration, rate int64) {
 
 // push queues a copy of a packet, or drops it when the line is full. One
 // goroutine pushes.
-func (w *way) push(now time.Time, data []byte) {
+func (w *delayQueue) push(now time.Time, data []byte) {
 	if len(w.queue) == cap(w.queue) {
 		w.dropped.Add(1)
 		return
@@ -205,7 +205,7 @@ func (w *way) push(now time.Time, data []byte) {
 
 // due is when a packet that comes now has been sent at the rate, and has
 // travelled.
-func (w *way) due(now time.Time, size int) time.Time {
+func (w *delayQueue) due(now time.Time, size int) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.free.Before(now) {
@@ -218,7 +218,7 @@ func (w *way) due(now time.Time, size int) time.Time {
 }
 
 // release gives the packets of one line back in their order.
-func (r *relay) release(w *way) {
+func (r *relay) release(w *delayQueue) {
 	for {
 		select {
 		case <-r.ending:

@@ -61,7 +61,7 @@ func takeSlot(ctx context.Context, folder string) (taken *slot, removed []string
 	if taken == nil {
 		return nil, nil, fmt.Errorf("all %d slots are taken by living labs: processes %s", slots, strings.Join(owners, ", "))
 	}
-	if err := taken.sign(folder); err != nil {
+	if err := taken.writeOwner(folder); err != nil {
 		return nil, nil, errors.Join(err, taken.release())
 	}
 	return taken, removed, nil
@@ -79,15 +79,15 @@ func lockSlot(n int) (*slot, string, error) {
 	case err == nil:
 		return &slot{number: n, lock: file}, "", nil
 	case errors.Is(err, unix.EWOULDBLOCK):
-		owner, _, err := signature(file)
+		owner, _, err := readOwner(file)
 		return nil, owner, errors.Join(err, file.Close())
 	}
 	return nil, "", errors.Join(fmt.Errorf("lock slot %d: %w", n, err), file.Close())
 }
 
-// sign writes who owns the slot, for the people who find it taken, and the
+// writeOwner writes who owns the slot, for the people who find it taken, and the
 // folder that is to go with it.
-func (s *slot) sign(folder string) error {
+func (s *slot) writeOwner(folder string) error {
 	if err := s.lock.Truncate(0); err != nil {
 		return fmt.Errorf("sign slot %d: %w", s.number, err)
 	}
@@ -97,8 +97,8 @@ func (s *slot) sign(folder string) error {
 	return nil
 }
 
-// signature reads what sign wrote.
-func signature(lock *os.File) (owner, folder string, err error) {
+// readOwner reads what sign wrote.
+func readOwner(lock *os.File) (owner, folder string, err error) {
 	text, err := io.ReadAll(io.NewSectionReader(lock, 0, 1<<16))
 	if err != nil {
 		return "", "", fmt.Errorf("read who owns a slot: %w", err)
@@ -148,7 +148,7 @@ func (s *slot) sweep(ctx context.Context) (removed []string, err error) {
 			return nil, fmt.Errorf("remove what is left of slot %d: %w", s.number, err)
 		}
 	}
-	_, folder, err := signature(s.lock)
+	_, folder, err := readOwner(s.lock)
 	if err != nil || !strings.HasPrefix(filepath.Base(folder), folderPrefix) {
 		return removed, err
 	}

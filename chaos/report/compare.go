@@ -124,9 +124,9 @@ func Compare(w io.Writer, runs []*Run) error {
 	var lists []string
 	targets := slices.ContainsFunc(runs, func(run *Run) bool { return run.Target != runs[0].Target })
 	for _, s := range Summarize(runs) {
-		s.Drill = plain(s.Drill)
+		s.Drill = sanitize(s.Drill)
 		if targets {
-			s.Drill += " on " + plain(s.Target)
+			s.Drill += " on " + sanitize(s.Target)
 		}
 		lost, dead := "-", "-"
 		if s.Passed+s.Failed > 0 {
@@ -168,10 +168,10 @@ func (s *Spread) row() string {
 	if s.Steady {
 		steady = "yes"
 	}
-	return strings.Join([]string{recovery(s.P50), recovery(s.P95), recovery(s.Max), steady}, "\t")
+	return strings.Join([]string{recoveryTime(s.P50), recoveryTime(s.P95), recoveryTime(s.Max), steady}, "\t")
 }
 
-func recovery(d time.Duration) string {
+func recoveryTime(d time.Duration) string {
 	if d == Never {
 		return "never"
 	}

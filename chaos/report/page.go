@@ -91,27 +91,27 @@ func WriteHTML(w io.Writer, run *Run) error {
 func (r *Run) printable() *Run {
 	p := *r
 	for _, text := range []*string{&p.Drill, &p.About, &p.Target, &p.Version, (*string)(&p.Verdict), &p.Reason, &p.Load.Mix} {
-		*text = plain(*text)
+		*text = sanitize(*text)
 	}
 	p.Checks, p.Faults = slices.Clone(r.Checks), slices.Clone(r.Faults)
 	p.Detections, p.Recoveries, p.Buckets = slices.Clone(r.Detections), slices.Clone(r.Recoveries), slices.Clone(r.Buckets)
 	for n := range p.Checks {
 		c := &p.Checks[n]
-		c.Name, c.Goal, c.Measured = plain(c.Name), plain(c.Goal), plain(c.Measured)
+		c.Name, c.Goal, c.Measured = sanitize(c.Name), sanitize(c.Goal), sanitize(c.Measured)
 	}
 	p.NotJudged = slices.Clone(r.NotJudged)
 	for n := range p.NotJudged {
-		p.NotJudged[n] = plain(p.NotJudged[n])
+		p.NotJudged[n] = sanitize(p.NotJudged[n])
 	}
 	for n := range p.Faults {
-		p.Faults[n].Fault, p.Faults[n].Error = plain(p.Faults[n].Fault), plain(p.Faults[n].Error)
+		p.Faults[n].Fault, p.Faults[n].Error = sanitize(p.Faults[n].Fault), sanitize(p.Faults[n].Error)
 	}
 	for n := range p.Detections {
 		d := &p.Detections[n]
-		d.By, d.Edge, d.Of, d.What = plain(d.By), plain(d.Edge), plain(d.Of), plain(d.What)
+		d.By, d.Edge, d.Of, d.What = sanitize(d.By), sanitize(d.Edge), sanitize(d.Of), sanitize(d.What)
 	}
 	for n := range p.Recoveries {
-		p.Recoveries[n].Fault = plain(p.Recoveries[n].Fault)
+		p.Recoveries[n].Fault = sanitize(p.Recoveries[n].Fault)
 	}
 	for n := range p.Buckets {
 		p.Buckets[n].Zones = printableKeys(p.Buckets[n].Zones)
@@ -123,7 +123,7 @@ func (r *Run) printable() *Run {
 func printableKeys(counts map[string]int) map[string]int {
 	plainly := make(map[string]int, len(counts))
 	for name, n := range counts {
-		plainly[plain(name)] += n
+		plainly[sanitize(name)] += n
 	}
 	return plainly
 }

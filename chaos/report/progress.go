@@ -45,7 +45,7 @@ func (p *Progress) Update(live Live) {
 	line := fmt.Sprintf("%5.1f/%.0f s  %.0f/s  p50 %s  p99 %s  lost %s  wrong %s", live.Elapsed.Seconds(), live.Of.Seconds(),
 		live.Rate, span(live.P50), span(live.P99), count(live.Lost), count(live.Wrong))
 	if len(live.Faults) > 0 {
-		line += "  | " + plain(strings.Join(live.Faults, ", "))
+		line += "  | " + sanitize(strings.Join(live.Faults, ", "))
 	}
 	if !p.tty {
 		if live.Elapsed >= p.next {
@@ -62,13 +62,13 @@ func (p *Progress) Update(live Live) {
 	p.shown = true
 }
 
-// Say writes a line that stays: a fault that was broken, a verdict.
-func (p *Progress) Say(text string) {
+// Print writes a line that stays: a fault that was broken, a verdict.
+func (p *Progress) Print(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clear()
 	margin := text[:len(text)-len(strings.TrimLeft(text, " "))]
-	_, _ = fmt.Fprintln(p.w, margin+plain(text))
+	_, _ = fmt.Fprintln(p.w, margin+sanitize(text))
 }
 
 // Begin starts the next run.

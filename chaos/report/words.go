@@ -42,10 +42,10 @@ func share(part, whole int) string {
 	return strconv.FormatFloat(100*float64(part)/float64(whole), 'f', 3, 64) + "%"
 }
 
-// plain is text from outside as one line of a terminal, or a page, may show it:
+// sanitize is text from outside as one line of a terminal, or a page, may show it:
 // no control characters, nothing that turns the direction of writing. Joined
 // errors are parted by semicolons.
-func plain(text string) string {
+func sanitize(text string) string {
 	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -78,7 +78,7 @@ func Verdict(run *Run) string {
 	if len(run.NotJudged) > 0 {
 		line += "; not judged: " + strings.Join(run.NotJudged, ", ")
 	}
-	return plain(line)
+	return sanitize(line)
 }
 
 // recovered says how long the run's faults were felt, at worst.

@@ -13,8 +13,8 @@ func TestWords(t *testing.T) {
 		"1.92 s": span(1920 * ms), "75.00 s": seconds(75 * time.Second),
 		"0": count(0), "999": count(999), "1,000": count(1000), "12,345,678": count(12345678),
 		"none sent": share(0, 0), "0.002%": share(1, 48_000), "100.000%": share(3, 3),
-		"a; b":         plain("\ta\nb\n"),
-		"a\uFFFD[31mb": plain("a\x1b[31mb"),
+		"a; b":         sanitize("\ta\nb\n"),
+		"a\uFFFD[31mb": sanitize("a\x1b[31mb"),
 	} {
 		if found != want {
 			t.Errorf("%q, want %q", found, want)
@@ -138,15 +138,15 @@ func TestProgress(t *testing.T) {
 		p := NewProgress(&out, tty)
 		for range 2 {
 			p.Begin()
-			p.Say("run 1")
+			p.Print("run 1")
 			p.Update(live)
 			p.Update(live)
-			p.Say(" 2.0 s  kill az1")
+			p.Print(" 2.0 s  kill az1")
 			p.Update(later)
 			p.End()
 			p.End()
 		}
-		p.Say("passed\n")
+		p.Print("passed\n")
 		golden(t, name, out.Bytes())
 		if text := out.String(); !tty && strings.ContainsAny(text, "\r\x1b") {
 			t.Errorf("what is no terminal gets %q", text)

@@ -207,7 +207,7 @@ func (r *drillRun) run(cmd *cobra.Command, name string) error {
 	var runs []*report.Run
 	use := func(ctx context.Context, target *chaos.Target) (err error) {
 		for _, note := range target.Notes {
-			options.Progress.Say(note)
+			options.Progress.Print(note)
 		}
 		options.Target = target
 		runs, err = chaos.Run(ctx, options)

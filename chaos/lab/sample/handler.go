@@ -17,8 +17,8 @@ const healthPath = "/healthz"
 // maxDelay bounds what an instance can be told to wait with every answer.
 const maxDelay = time.Minute
 
-// who is what the service answers.
-type who struct {
+// identity is what the service answers.
+type identity struct {
 	Service  string `json:"service"`
 	Version  string `json:"version"`
 	Zone     string `json:"zone"`
@@ -45,12 +45,12 @@ func (b Behaviour) validate() error {
 }
 
 type handler struct {
-	me        who
+	me        identity
 	behaviour atomic.Pointer[Behaviour]
 }
 
 func newHandler(opts Options) http.Handler {
-	h := &handler{me: who{Service: opts.Service, Version: opts.Version, Zone: opts.Zone, Instance: opts.ID}}
+	h := &handler{me: identity{Service: opts.Service, Version: opts.Version, Zone: opts.Zone, Instance: opts.ID}}
 	h.behaviour.Store(new(Behaviour))
 	mux := http.NewServeMux()
 	mux.HandleFunc(healthPath, h.answer)
