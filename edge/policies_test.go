@@ -24,7 +24,7 @@ func TestPoliciesReachTheGateway(t *testing.T) {
 		"users": {
 			Balance: gateway.ConsistentHash, Hash: []gateway.HashKey{{Source: gateway.HashHeader, Name: "x-user"}, {Source: gateway.HashQuery, Name: "user"}},
 			LoadBound: 1.5, MaxRequests: 500, MaxServiceRequests: 2000, Queue: admission.Options{Size: 100, Wait: 250 * time.Millisecond},
-			Breaker: &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, Trials: 2},
+			Breaker: &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, HalfOpenRequests: 2},
 		},
 		"orders": {
 			Balance: gateway.WeightedRoundRobin, MaxRequests: 10, Queue: admission.Options{Size: 1, Wait: 3 * time.Second}, Breaker: &steady,

@@ -90,7 +90,7 @@ func New(o Options, onChange func(from, to State)) *Breaker {
 	o = o.withDefaults()
 	b := &Breaker{opts: o, onChange: onChange, base: time.Now()}
 	b.library = gobreaker.NewCircuitBreaker[struct{}](gobreaker.Settings{
-		MaxRequests:   uint32(o.Trials),
+		MaxRequests:   uint32(o.HalfOpenRequests),
 		Interval:      o.Window,
 		Timeout:       o.OpenFor,
 		ReadyToTrip:   b.readyToTrip,
@@ -125,7 +125,7 @@ func (b *Breaker) Admits() bool {
 	case Closed:
 		return true
 	case HalfOpen:
-		return b.trials.Load() < int64(b.opts.Trials)
+		return b.trials.Load() < int64(b.opts.HalfOpenRequests)
 	default:
 		return false
 	}
@@ -140,7 +140,7 @@ func (b *Breaker) Enter() (Ticket, bool) {
 	b.catchUp(time.Now())
 	mode := b.mode.Load()
 	admitted := stateOf(mode) == Closed
-	if stateOf(mode) == HalfOpen && b.trials.Load() < int64(b.opts.Trials) {
+	if stateOf(mode) == HalfOpen && b.trials.Load() < int64(b.opts.HalfOpenRequests) {
 		b.trials.Add(1)
 		admitted = true
 	}

@@ -228,7 +228,7 @@ func TestManyAtOnce(t *testing.T) {
 					continue
 				}
 				if ticket.Trial() {
-					if n := trying.Add(1); n > breaker.DefaultTrials {
+					if n := trying.Add(1); n > breaker.DefaultHalfOpenRequests {
 						t.Errorf("%d trials at once", n)
 					}
 					trying.Add(-1)
@@ -268,7 +268,7 @@ func TestValidate(t *testing.T) {
 		"min_requests":       func(o *breaker.Options) { o.MinRequests = 0 },
 		"open_for":           func(o *breaker.Options) { o.OpenFor = 0 },
 		"window":             func(o *breaker.Options) { o.Window = breaker.MaxDuration + 1 },
-		"half_open_requests": func(o *breaker.Options) { o.Trials = breaker.MaxTrials + 1 },
+		"half_open_requests": func(o *breaker.Options) { o.HalfOpenRequests = breaker.MaxHalfOpenRequests + 1 },
 	} {
 		o := valid
 		spoil(&o)

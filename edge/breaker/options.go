@@ -13,12 +13,12 @@ import (
 
 // Bounds and defaults of [Options].
 const (
-	MaxMinRequests  = 1_000_000
-	MinDuration     = 100 * time.Millisecond
-	MaxDuration     = time.Hour
-	MaxTrials       = 1000
-	DefaultTrials   = 5
-	minFailureRatio = 0.01
+	MaxMinRequests          = 1_000_000
+	MinDuration             = 100 * time.Millisecond
+	MaxDuration             = time.Hour
+	MaxHalfOpenRequests     = 1000
+	DefaultHalfOpenRequests = 5
+	minFailureRatio         = 0.01
 )
 
 // Options describe when a breaker opens and how it closes again.
@@ -34,10 +34,10 @@ type Options struct {
 	// Window is after which time counting begins anew while the breaker is
 	// closed, MinDuration to MaxDuration; 0 stands for OpenFor.
 	Window time.Duration
-	// Trials is how many requests pass half open, and how many of them must
+	// HalfOpenRequests is how many requests pass half open, and how many of them must
 	// succeed in a row to close the breaker, 1 to MaxTrials; 0 stands for
 	// DefaultTrials.
-	Trials int
+	HalfOpenRequests int
 }
 
 // Profile returns the options of that name: high-frequency, steady or
@@ -77,8 +77,8 @@ func (o Options) Validate() error {
 	if o.Window != 0 && (o.Window < MinDuration || o.Window > MaxDuration) {
 		refuse("window", o.Window.String(), duration)
 	}
-	if o.Trials < 0 || o.Trials > MaxTrials {
-		refuse("half_open_requests", strconv.Itoa(o.Trials), fmt.Sprintf("1 to %d requests", MaxTrials))
+	if o.HalfOpenRequests < 0 || o.HalfOpenRequests > MaxHalfOpenRequests {
+		refuse("half_open_requests", strconv.Itoa(o.HalfOpenRequests), fmt.Sprintf("1 to %d requests", MaxHalfOpenRequests))
 	}
 	if len(wrong) > 0 {
 		return wrong
@@ -91,8 +91,8 @@ func (o Options) withDefaults() Options {
 	if o.Window == 0 {
 		o.Window = o.OpenFor
 	}
-	if o.Trials == 0 {
-		o.Trials = DefaultTrials
+	if o.HalfOpenRequests == 0 {
+		o.HalfOpenRequests = DefaultHalfOpenRequests
 	}
 	return o
 }

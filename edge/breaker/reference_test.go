@@ -20,7 +20,7 @@ var (
 // settings are those of a plain gobreaker with the options' meaning.
 func settings(o breaker.Options) gobreaker.Settings {
 	return gobreaker.Settings{
-		MaxRequests: uint32(o.Trials),
+		MaxRequests: uint32(o.HalfOpenRequests),
 		Interval:    o.Window,
 		Timeout:     o.OpenFor,
 		ReadyToTrip: func(c gobreaker.Counts) bool {
@@ -45,11 +45,11 @@ func stateOf(s gobreaker.State) breaker.State {
 
 func randomOptions(random *rand.Rand) breaker.Options {
 	return breaker.Options{
-		FailureRatio: []float64{0.1, 0.4, 0.6, 0.7, 0.8, 1}[random.IntN(6)],
-		MinRequests:  1 + random.IntN(20),
-		OpenFor:      time.Duration(1+random.IntN(20)) * time.Second,
-		Window:       time.Duration(1+random.IntN(20)) * time.Second,
-		Trials:       1 + random.IntN(6),
+		FailureRatio:     []float64{0.1, 0.4, 0.6, 0.7, 0.8, 1}[random.IntN(6)],
+		MinRequests:      1 + random.IntN(20),
+		OpenFor:          time.Duration(1+random.IntN(20)) * time.Second,
+		Window:           time.Duration(1+random.IntN(20)) * time.Second,
+		HalfOpenRequests: 1 + random.IntN(6),
 	}
 }
 

@@ -114,7 +114,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		"users": {
 			Balance: config.BalanceHash, Hash: []config.HashKey{{Header: "x-user"}, {Query: "user"}}, HashBalanceFactor: 150,
 			MaxRequestsPerEndpoint: 500, MaxRequestsPerService: 2000, Queue: config.Queue{Size: 100, Timeout: 250 * time.Millisecond},
-			Breaker:  &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, Trials: 2},
+			Breaker:  &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, HalfOpenRequests: 2},
 			Timeouts: config.Timeouts{Connect: 50 * time.Millisecond, TLS: 300 * time.Millisecond, Idle: time.Minute, Request: 5 * time.Second},
 		},
 		"orders": {

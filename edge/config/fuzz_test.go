@@ -130,8 +130,8 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 			if b.Window > 0 {
 				custom["window"] = b.Window.String()
 			}
-			if b.Trials > 0 {
-				custom["half_open_requests"] = b.Trials
+			if b.HalfOpenRequests > 0 {
+				custom["half_open_requests"] = b.HalfOpenRequests
 			}
 			spec["breaker"] = custom
 		}

@@ -227,8 +227,8 @@ func decodeBreaker(o *object, p *ServicePolicy) {
 		o.duration("open_for", &options.OpenFor, breaker.MinDuration, breaker.MaxDuration, "How long the endpoint gets no requests.")
 		o.absent("window", "open_for")
 		o.duration("window", &options.Window, breaker.MinDuration, breaker.MaxDuration, "How long requests are counted before counting starts again.")
-		o.absent("half_open_requests", strconv.Itoa(breaker.DefaultTrials))
-		o.integer("half_open_requests", &options.Trials, 1, breaker.MaxTrials, "Requests that must succeed after open_for to close the breaker.")
+		o.absent("half_open_requests", strconv.Itoa(breaker.DefaultHalfOpenRequests))
+		o.integer("half_open_requests", &options.HalfOpenRequests, 1, breaker.MaxHalfOpenRequests, "Requests that must succeed after open_for to close the breaker.")
 		o.end()
 		p.Breaker = options
 	})

@@ -20,7 +20,7 @@ func breaking() Config {
 	config := usersConfig(federation.Strict)
 	config.Routes[0].Retries = 0
 	config.Policies = map[string]Policy{"users": {Breaker: &breaker.Options{
-		FailureRatio: 0.5, MinRequests: 3, OpenFor: time.Hour, Window: time.Minute, Trials: 2,
+		FailureRatio: 0.5, MinRequests: 3, OpenFor: time.Hour, Window: time.Minute, HalfOpenRequests: 2,
 	}}}
 	return config
 }
@@ -163,7 +163,7 @@ func TestBreakerTrials(t *testing.T) {
 	r := newRig(t, patient(t))
 	config := breaking()
 	policy := config.Policies["users"]
-	policy.Breaker.OpenFor, policy.Breaker.Trials = 100*time.Millisecond, 1
+	policy.Breaker.OpenFor, policy.Breaker.HalfOpenRequests = 100*time.Millisecond, 1
 	r.configure(config)
 	step := make(chan func(*origin, net.Conn, string) bool, 16)
 	origins := r.stage(place{"a", "az1", "v1", func(o *origin, nc net.Conn, head string) bool { return (<-step)(o, nc, head) }})
