@@ -38,8 +38,8 @@ type hop struct {
 	tries    int
 	timeouts exchange.Timeouts
 	waits    bool // for a place there, if need be: no other zone has one
-	// until and hard are how much is left of timing's; 0: unbounded.
-	until, hard time.Duration
+	// requestTimeout and hard are how much is left of timing's; 0: unbounded.
+	requestTimeout, hard time.Duration
 }
 
 // maxHops is how many edges a request may be sent on by: whoever gets it serves
@@ -108,7 +108,7 @@ func (h *hop) bounds() [7]hopBound {
 	t := &h.timeouts
 	return [...]hopBound{
 		{"connect", &t.Connect}, {"tls", &t.TLS}, {"head", &t.Head}, {"idle", &t.Idle}, {"body", &t.Body},
-		{"until", &h.until}, {"hard", &h.hard},
+		{"until", &h.requestTimeout}, {"hard", &h.hard},
 	}
 }
 

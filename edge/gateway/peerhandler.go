@@ -133,8 +133,8 @@ func (g *Gateway) receive(c *call) (hop, *refusal) {
 	c.failedBefore = h.failed
 	x := c.x
 	x.Timeouts, x.NewConn, c.timing = h.timeouts, h.newConn, timing{short: h.short, connect: h.timeouts.Connect}
-	if h.until > 0 {
-		c.until = x.Start.Add(h.until)
+	if h.requestTimeout > 0 {
+		c.requestDeadline = x.Start.Add(h.requestTimeout)
 	}
 	if h.hard > 0 {
 		c.hard = x.Start.Add(h.hard)

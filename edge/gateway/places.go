@@ -295,7 +295,7 @@ func (g *Gateway) line(c *call, queue *admission.Queue) (next candidate, refused
 	}
 	defer func() { _ = c.x.Await(nil) }() // it fails for a non-nil argument only
 	for {
-		switch err := waiter.AwaitTurn(c.until); {
+		switch err := waiter.AwaitTurn(c.requestDeadline); {
 		case errors.Is(err, admission.ErrClosed):
 			return next, nil, true
 		case errors.Is(err, admission.ErrInterrupted):

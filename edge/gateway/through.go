@@ -175,12 +175,12 @@ func (c *call) stretch(to candidate) {
 	x.Timeouts.Connect, x.Timeouts.TLS = cmp.Or(c.connect, c.g.connectTimeout(to.group.Region, false)), hopTLS
 	switch {
 	case x.Deadline.IsZero():
-	case c.grpc || x.Deadline.Equal(c.until):
+	case c.grpc || x.Deadline.Equal(c.requestDeadline):
 		x.Deadline = x.Deadline.Add(hopSlack)
 	default: // by the route's time for one try
 		x.Deadline = x.Deadline.Add(reach)
-		if !c.until.IsZero() {
-			x.Deadline = soonest(x.Deadline, c.until.Add(hopSlack))
+		if !c.requestDeadline.IsZero() {
+			x.Deadline = soonest(x.Deadline, c.requestDeadline.Add(hopSlack))
 		}
 	}
 }
@@ -207,8 +207,8 @@ func (c *call) hopValue(to candidate, tries int) string {
 			h.timeouts.Head = left
 		}
 	}
-	if !c.until.IsZero() {
-		h.until = max(1, c.until.Sub(now))
+	if !c.requestDeadline.IsZero() {
+		h.requestTimeout = max(1, c.requestDeadline.Sub(now))
 	}
 	if !c.hard.IsZero() {
 		h.hard = max(1, c.hard.Sub(now))

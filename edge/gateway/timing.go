@@ -9,9 +9,9 @@ import (
 
 // timing is how long a request may take.
 type timing struct {
-	// until is when no further attempt is made, and no response is waited for any more;
+	// requestDeadline is when no further attempt is made, and no response is waited for any more;
 	// zero: nothing bounds that.
-	until time.Time
+	requestDeadline time.Time
 	// hard is when a gRPC client's own timeout ends the exchange, whatever it
 	// is; zero: it has none.
 	hard time.Time
@@ -60,7 +60,7 @@ func (c *call) setTiming() *refusal {
 	x.Timeouts = r.timeouts
 	c.timing = timing{connect: r.timeouts.Connect}
 	if r.total > 0 {
-		c.until = x.Start.Add(r.total)
+		c.requestDeadline = x.Start.Add(r.total)
 	}
 	if !c.grpc {
 		return nil
@@ -71,7 +71,7 @@ func (c *call) setTiming() *refusal {
 	}
 	if timeout > 0 {
 		c.hard = x.Start.Add(timeout)
-		c.until = soonest(c.until, c.hard)
+		c.requestDeadline = soonest(c.requestDeadline, c.hard)
 	}
 	c.boundSending()
 	if !c.isGRPC() {
@@ -113,11 +113,11 @@ func (c *call) startAttempt() {
 		}
 		return
 	}
-	x.Deadline = c.until
+	x.Deadline = c.requestDeadline
 	perTry := time.Duration(0)
 	if c.route.seldom && c.route.config.PerTry > 0 {
 		perTry = c.route.config.PerTry
-		x.Deadline = soonest(c.until, time.Now().Add(perTry))
+		x.Deadline = soonest(c.requestDeadline, time.Now().Add(perTry))
 	}
 	if c.retries > 0 || c.queued {
 		c.short = c.short || c.isShort(perTry)
@@ -126,10 +126,10 @@ func (c *call) startAttempt() {
 
 // isShort reports whether less than half is left of what the first attempt may take.
 func (c *call) isShort(perTry time.Duration) bool {
-	if c.until.IsZero() {
+	if c.requestDeadline.IsZero() {
 		return false
 	}
-	whole := c.until.Sub(c.x.Start)
+	whole := c.requestDeadline.Sub(c.x.Start)
 	if perTry > 0 {
 		whole = min(whole, perTry)
 	}
@@ -172,7 +172,9 @@ func isEventStream(contentType string) bool {
 }
 
 // late reports whether the time for all attempts is over.
-func (c *call) late() bool { return !c.until.IsZero() && !time.Now().Before(c.until) }
+func (c *call) late() bool {
+	return !c.requestDeadline.IsZero() && !time.Now().Before(c.requestDeadline)
+}
 
 // overdue reports whether the time that a gRPC client gave is over: what fails
 // after that speaks against no endpoint.

@@ -57,8 +57,8 @@ func (c *call) receiveBody() (waited bool, _ *refusal) {
 	if err := body.Receive(); err != nil {
 		return true, c.conclude(c.note(err))
 	}
-	if c.complete() && !c.until.IsZero() {
-		c.until = time.Now().Add(c.route.total)
+	if c.complete() && !c.requestDeadline.IsZero() {
+		c.requestDeadline = time.Now().Add(c.route.total)
 	}
 	return true, nil
 }
