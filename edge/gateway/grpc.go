@@ -130,7 +130,7 @@ func spellGRPCTimeout(d time.Duration) string {
 func (c *call) renewTimeout() {
 	for i := range c.x.Request.Header.All() {
 		if field := c.x.Request.Header.At(i); exchange.EqualFold(field.Name, grpcTimeoutField) {
-			field.Value, field.Valid = spellGRPCTimeout(time.Until(c.hard)), false
+			field.Value, field.Valid = spellGRPCTimeout(time.Until(c.clientDeadline)), false
 		}
 	}
 }

@@ -39,7 +39,7 @@ type hop struct {
 	timeouts exchange.Timeouts
 	waits    bool // for a place there, if need be: no other zone has one
 	// requestTimeout and hard are how much is left of timing's; 0: unbounded.
-	requestTimeout, hard time.Duration
+	requestTimeout, clientTimeout time.Duration
 }
 
 // maxHops is how many edges a request may be sent on by: whoever gets it serves
@@ -108,7 +108,7 @@ func (h *hop) bounds() [7]hopBound {
 	t := &h.timeouts
 	return [...]hopBound{
 		{"connect", &t.Connect}, {"tls", &t.TLS}, {"head", &t.Head}, {"idle", &t.Idle}, {"body", &t.Body},
-		{"until", &h.requestTimeout}, {"hard", &h.hard},
+		{"until", &h.requestTimeout}, {"hard", &h.clientTimeout},
 	}
 }
 

@@ -14,7 +14,7 @@ func sampleHop() hop {
 		from: "az1-edge", hops: 1, service: "users", release: "v2-beta", selects: 0xfeed, panicking: true,
 		client: "2001:db8::7", hash: 1 << 63, hashed: true, host: true, newConn: true, short: true, failed: true, not: "u-1,u-2", tries: 2,
 		timeouts:       exchange.Timeouts{Connect: time.Second, TLS: 2 * time.Second, Head: 3 * time.Second, Idle: time.Hour, Body: time.Microsecond},
-		requestTimeout: 250 * time.Millisecond, hard: time.Minute,
+		requestTimeout: 250 * time.Millisecond, clientTimeout: time.Minute,
 	}
 }
 
@@ -48,8 +48,8 @@ func TestHopsComeBackAsTheyWere(t *testing.T) {
 	}
 	// A time that is over still is a bound, as is one that is long.
 	h = sampleHop()
-	h.requestTimeout, h.hard = 1, 10*maxHopTime
-	if got, ok := parseHop(string(h.append(nil))); !ok || got.requestTimeout <= 0 || got.hard != maxHopTime {
+	h.requestTimeout, h.clientTimeout = 1, 10*maxHopTime
+	if got, ok := parseHop(string(h.append(nil))); !ok || got.requestTimeout <= 0 || got.clientTimeout != maxHopTime {
 		t.Errorf("%+v, %t", got, ok)
 	}
 }

@@ -136,8 +136,8 @@ func (g *Gateway) receive(c *call) (hop, *refusal) {
 	if h.requestTimeout > 0 {
 		c.requestDeadline = x.Start.Add(h.requestTimeout)
 	}
-	if h.hard > 0 {
-		c.hard = x.Start.Add(h.hard)
+	if h.clientTimeout > 0 {
+		c.clientDeadline = x.Start.Add(h.clientTimeout)
 	}
 	return h, nil
 }

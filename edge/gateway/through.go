@@ -210,8 +210,8 @@ func (c *call) hopValue(to candidate, tries int) string {
 	if !c.requestDeadline.IsZero() {
 		h.requestTimeout = max(1, c.requestDeadline.Sub(now))
 	}
-	if !c.hard.IsZero() {
-		h.hard = max(1, c.hard.Sub(now))
+	if !c.clientDeadline.IsZero() {
+		h.clientTimeout = max(1, c.clientDeadline.Sub(now))
 	}
 	for _, e := range c.tried {
 		if e.Zone != to.group.Zone || e == to.endpoint || !federation.ValidName(e.ID) {

@@ -12,9 +12,9 @@ type timing struct {
 	// requestDeadline is when no further attempt is made, and no response is waited for any more;
 	// zero: nothing bounds that.
 	requestDeadline time.Time
-	// hard is when a gRPC client's own timeout ends the exchange, whatever it
+	// clientDeadline is when a gRPC client's own timeout ends the exchange, whatever it
 	// is; zero: it has none.
-	hard time.Time
+	clientDeadline time.Time
 	// sending: the request is sent while it comes, so that the time for the response
 	// begins when all of it has been sent.
 	sending bool
@@ -70,8 +70,8 @@ func (c *call) setTiming() *refusal {
 		return &refuseGRPCTimeout
 	}
 	if timeout > 0 {
-		c.hard = x.Start.Add(timeout)
-		c.requestDeadline = soonest(c.requestDeadline, c.hard)
+		c.clientDeadline = x.Start.Add(timeout)
+		c.requestDeadline = soonest(c.requestDeadline, c.clientDeadline)
 	}
 	c.boundSending()
 	if !c.isGRPC() {
@@ -108,7 +108,7 @@ func (c *call) startAttempt() {
 	x := c.x
 	c.upload.broken.Store(false)
 	if c.sending {
-		if x.Deadline = c.hard; !c.hard.IsZero() && (c.retries > 0 || c.queued) {
+		if x.Deadline = c.clientDeadline; !c.clientDeadline.IsZero() && (c.retries > 0 || c.queued) {
 			c.renewTimeout()
 		}
 		return
@@ -142,10 +142,10 @@ func (c *call) headCame(e *endpoint) {
 	if x.Response.Tunnel != nil || isStream(x.Request.Method, &x.Response) {
 		c.lasts.Store(e)
 	}
-	if !c.hard.Equal(x.Deadline) {
-		x.Deadline = c.hard
+	if !c.clientDeadline.Equal(x.Deadline) {
+		x.Deadline = c.clientDeadline
 		if body, ok := x.Response.Body.(exchange.DeadlineSetter); ok {
-			body.SetDeadline(c.hard)
+			body.SetDeadline(c.clientDeadline)
 		}
 	}
 }
@@ -178,7 +178,9 @@ func (c *call) late() bool {
 
 // overdue reports whether the time that a gRPC client gave is over: what fails
 // after that speaks against no endpoint.
-func (c *call) overdue(now time.Time) bool { return !c.hard.IsZero() && !now.Before(c.hard) }
+func (c *call) overdue(now time.Time) bool {
+	return !c.clientDeadline.IsZero() && !now.Before(c.clientDeadline)
+}
 
 // settingBehind returns the setting that ended a wait, as people are to find it; empty: none did,
 // or it is a setting of the edge that sent the request here, which names it.
