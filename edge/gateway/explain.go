@@ -230,7 +230,7 @@ func (g *Gateway) explainLadder(c *call, e *Explanation) *refusal {
 		w.tried = append(w.tried, c.at.endpoint)
 		w.failed = len(w.tried)
 		w.avoid, w.rnd = chosen.group.Zone, g.opts.Rand()
-		if len(w.tried) >= maxUnwritten {
+		if len(w.tried) >= maxUnsent {
 			if !c.fallsBack(c.at) {
 				break
 			}

@@ -10,35 +10,35 @@ import (
 	"github.com/grayfed/grayfed/edge/route"
 )
 
-// repeat is why a failed attempt may be followed by another.
-type repeat uint8
+// retryReason is why a failed attempt may be followed by another.
+type retryReason uint8
 
 const (
-	repeatNone repeat = iota
-	// repeatUnwritten: it wrote no byte. Any method; outside count and budget.
-	repeatUnwritten
-	// repeatMoved: its zone was demoted while it waited. It was this edge that
+	retryNone retryReason = iota
+	// retryUnsent: it wrote no byte. Any method; outside count and budget.
+	retryUnsent
+	// retryRerouted: its zone was demoted while it waited. It was this edge that
 	// ended it, so outside count and budget as well.
-	repeatMoved
-	// repeatIdle: its connection had been idle and was closed. The next attempts open
+	retryRerouted
+	// retryIdleClosed: its connection had been idle and was closed. The next attempts open
 	// new ones, so that this happens once: outside count and budget.
-	repeatIdle
-	// repeatReplay: it broke off, and the request can be sent again.
-	repeatReplay
-	// repeatUnreachable: nobody could connect to the endpoint any more while it
+	retryIdleClosed
+	// retryBroken: it broke off, and the request can be sent again.
+	retryBroken
+	// retryUnreachable: nobody could connect to the endpoint any more while it
 	// waited. It counts, and the budget has been asked; see unreachable.
-	repeatUnreachable
-	// repeatAnswer: it was answered with 502, 503 or 504, and can be sent again.
-	repeatAnswer
+	retryUnreachable
+	// retryBadResponse: it was answered with 502, 503 or 504, and can be sent again.
+	retryBadResponse
 	repeatCount
 )
 
 var repeatNames = [repeatCount]string{"none", "unwritten", "zone-lost", "idle-closed", "broken-off", "unreachable", "gateway-answer"}
 
 const (
-	// maxUnwritten is how many endpoints, and edges on the way to them, a request
+	// maxUnsent is how many endpoints, and edges on the way to them, a request
 	// may fail to reach; see mostUnwritten.
-	maxUnwritten = 3
+	maxUnsent = 3
 	// maxReloads bounds how often a request that met closed transports looks
 	// at a newer plan.
 	maxReloads = 3
@@ -75,7 +75,7 @@ func (g *Gateway) forward(c *call) *refusal {
 		var ok bool
 		failure := g.attempt(c, next)
 		why := g.repeatable(c, failure)
-		if why == repeatNone {
+		if why == retryNone {
 			return c.conclude(failure)
 		}
 		if next, ok = g.pickAgain(c, why); !ok {
@@ -118,14 +118,14 @@ func (g *Gateway) pick(c *call, in lanes) (candidate, bool) {
 
 // pickAgain picks the endpoint of a further attempt, and lets go of the attempt
 // before.
-func (g *Gateway) pickAgain(c *call, why repeat) (candidate, bool) {
-	budget, counts := &c.route.service.budget, why == repeatReplay || why == repeatAnswer
+func (g *Gateway) pickAgain(c *call, why retryReason) (candidate, bool) {
+	budget, counts := &c.route.service.budget, why == retryBroken || why == retryBadResponse
 	if counts && !budget.take() {
 		g.metrics.noBudget.Inc()
 		return candidate{}, false
 	}
 	next, ok := g.pickOrWait(c, c.lanesFor(why))
-	if !ok && why == repeatMoved {
+	if !ok && why == retryRerouted {
 		// There is nothing but the lost zone.
 		clear(c.tried)
 		c.tried, c.stays = c.tried[:0], true
@@ -137,7 +137,7 @@ func (g *Gateway) pickAgain(c *call, why repeat) (candidate, bool) {
 		}
 		return next, false
 	}
-	if counts || why == repeatUnreachable {
+	if counts || why == retryUnreachable {
 		c.counted++
 	}
 	c.drop()
@@ -156,13 +156,13 @@ const (
 // lanesFor says where the next attempt may go. An endpoint that responded is usable, so
 // that its lane is not left for the response. One that broke off is not, for this request,
 // and its lane may have nothing but such: the last attempt is for the lane to fall back to.
-func (c *call) lanesFor(why repeat) lanes {
+func (c *call) lanesFor(why retryReason) lanes {
 	switch {
 	case !c.fallsBack(c.at):
 		return allLanes
-	case why == repeatAnswer:
+	case why == retryBadResponse:
 		return firstLane
-	case c.unwritten == maxUnwritten, why == repeatReplay && c.counted == int(c.route.retries):
+	case c.unwritten == maxUnsent, why == retryBroken && c.counted == int(c.route.retries):
 		return lastLane
 	}
 	return allLanes
@@ -172,9 +172,9 @@ func (c *call) lanesFor(why repeat) lanes {
 // lane, and one more in the lane that it may fall back to.
 func (c *call) mostUnwritten() int {
 	if c.decision.Fallback != nil {
-		return maxUnwritten + 1
+		return maxUnsent + 1
 	}
-	return maxUnwritten
+	return maxUnsent
 }
 
 // drop gives up the answer of the attempt before.
@@ -291,21 +291,21 @@ func (c *call) note(err error) *exchange.Error {
 }
 
 // repeatable says why, if at all, the attempt may be followed by another.
-func (g *Gateway) repeatable(c *call, failure *exchange.Error) repeat {
+func (g *Gateway) repeatable(c *call, failure *exchange.Error) retryReason {
 	if failure == nil {
 		if c.failed() && c.mayReplayAnswer() && !c.late() {
 			c.avoid = cmp.Or(c.avoid, c.at.group.Zone)
-			return repeatAnswer
+			return retryBadResponse
 		}
-		return repeatNone
+		return retryNone
 	}
 	if failure.Fault == exchange.FaultClient || c.late() || c.x.Cause() != nil || !c.replayable(false) {
-		return repeatNone
+		return retryNone
 	}
 	if errors.Is(failure.Err, exchange.ErrClosed) && !failure.Wrote && c.reloads < maxReloads {
 		c.reloads++
 		c.reload(g)
-		return repeatUnwritten
+		return retryUnsent
 	}
 	// A zone that refuses a connection is there, and its other endpoints may well respond.
 	// Other failures may be those of all its endpoints.
@@ -316,19 +316,19 @@ func (g *Gateway) repeatable(c *call, failure *exchange.Error) repeat {
 	}
 	switch {
 	case failure == errMove:
-		return repeatMoved
+		return retryRerouted
 	case failure == errUnreachable:
 		if q := c.at.pass.peer; q != nil {
 			// It was the edge: through another one the endpoint is as good as any.
 			c.tried, c.left = c.tried[:len(c.tried)-1], q
 		}
-		return repeatUnreachable
+		return retryUnreachable
 	case !failure.Wrote:
 		if c.at.pass.peer == nil {
 			c.unwritten++ // hop counts for itself
 		}
-		if c.unwritten < maxUnwritten || c.unwritten < c.mostUnwritten() && c.fallsBack(c.at) {
-			return repeatUnwritten
+		if c.unwritten < maxUnsent || c.unwritten < c.mostUnwritten() && c.fallsBack(c.at) {
+			return retryUnsent
 		}
 	case c.mayReplay(failure):
 		if failure.RetrySame && !failure.Timeout { // the service may have no other endpoint
@@ -336,12 +336,12 @@ func (g *Gateway) repeatable(c *call, failure *exchange.Error) repeat {
 		}
 		if closed {
 			c.stale = true
-			return repeatIdle
+			return retryIdleClosed
 		}
 		c.stale = c.stale || failure.Reused
-		return repeatReplay
+		return retryBroken
 	}
-	return repeatNone
+	return retryNone
 }
 
 // mayReplay reports whether the request may be processed twice, and the route allows

@@ -159,7 +159,7 @@ func (h *hop) set(name, value string) bool {
 		return err == nil && h.hops > 0
 	case "tries":
 		n, err := strconv.Atoi(value)
-		h.tries = min(n, maxUnwritten)
+		h.tries = min(n, maxUnsent)
 		return err == nil && n > 0
 	case "selects":
 		h.selects, err = strconv.ParseUint(value, 16, 64)
@@ -251,7 +251,7 @@ func parseVerdict(text string) (v verdict, ok bool) {
 		case "tried":
 			n, err := strconv.ParseUint(value, 10, 31)
 			if err == nil {
-				v.tried = int(min(n, maxUnwritten))
+				v.tried = int(min(n, maxUnsent))
 			}
 		case "full":
 			v.full = value == "1"

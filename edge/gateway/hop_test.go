@@ -43,7 +43,7 @@ func TestHopsComeBackAsTheyWere(t *testing.T) {
 	// No more attempts than any request may make.
 	h = sampleHop()
 	h.tries = 1000
-	if got, ok := parseHop(string(h.append(nil))); !ok || got.tries != maxUnwritten {
+	if got, ok := parseHop(string(h.append(nil))); !ok || got.tries != maxUnsent {
 		t.Errorf("%+v, %t", got, ok)
 	}
 	// A time that is over still is a bound, as is one that is long.
@@ -96,7 +96,7 @@ func TestVerdictsComeBackAsTheyWere(t *testing.T) {
 			t.Errorf("%+v, %t, want %+v", got, ok, want)
 		}
 	}
-	for text, tried := range map[string]int{"1": 1, "9999": maxUnwritten, "-1": 0, "x": 0, "99999999999999999999": 0} {
+	for text, tried := range map[string]int{"1": 1, "9999": maxUnsent, "-1": 0, "x": 0, "99999999999999999999": 0} {
 		if got, ok := parseVerdict("not-processed;tried=" + text); !ok || got.tried != tried {
 			t.Errorf("tried %q: %+v, %t", text, got, ok)
 		}

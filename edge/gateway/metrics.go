@@ -49,7 +49,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		Help: "Requests received from other edges, by edge (unknown for one that this edge does not know) and outcome: served, not-processed or failed.",
 	}, []string{"edge", "outcome"})
 	all := []prometheus.Collector{m.noBudget, m.demotions, m.moves, m.drained, m.breakers, m.queued, m.hops, m.received}
-	for kind := repeatUnwritten; kind < repeatCount; kind++ {
+	for kind := retryUnsent; kind < repeatCount; kind++ {
 		m.repeats[kind] = prometheus.NewCounter(prometheus.CounterOpts{
 			Name:        "grayfed_retry_reasons_total",
 			Help:        "Attempts that were followed by another one, by why they could be.",

@@ -224,8 +224,8 @@ func TestNotProcessedAnywhere(t *testing.T) {
 				t.Errorf("%s: the edge of %s was asked %d times", fallback, zone, n)
 			}
 		}
-		if asked != maxUnwritten {
-			t.Errorf("%s: %d edges were asked, want %d", fallback, asked, maxUnwritten)
+		if asked != maxUnsent {
+			t.Errorf("%s: %d edges were asked, want %d", fallback, asked, maxUnsent)
 		}
 	}
 }

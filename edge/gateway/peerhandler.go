@@ -232,7 +232,7 @@ func (g *Gateway) serveHop(c *call, h *hop) *refusal {
 			g.failHop(c, failure)
 			return nil
 		}
-		if c.unwritten++; c.unwritten >= cmp.Or(h.tries, maxUnwritten) || c.late() {
+		if c.unwritten++; c.unwritten >= cmp.Or(h.tries, maxUnsent) || c.late() {
 			return &notReached
 		}
 		var ok bool
@@ -240,7 +240,7 @@ func (g *Gateway) serveHop(c *call, h *hop) *refusal {
 			return &notReached
 		}
 		c.retries++
-		g.metrics.repeats[repeatUnwritten].Inc()
+		g.metrics.repeats[retryUnsent].Inc()
 	}
 }
 
@@ -311,7 +311,7 @@ func (c *call) notProcessed(r *refusal) {
 	c.leaveService()
 	c.refused, c.plan, c.at = r, nil, candidate{}
 	c.x.Response.Status = r.status
-	c.g.verdict(c, &verdict{what: hopNotProcessed, reason: r.reason, full: r.isFull(), tried: min(c.unwritten, maxUnwritten)})
+	c.g.verdict(c, &verdict{what: hopNotProcessed, reason: r.reason, full: r.isFull(), tried: min(c.unwritten, maxUnsent)})
 }
 
 // failHop answers that the attempt failed behind its first byte.

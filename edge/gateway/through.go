@@ -93,7 +93,7 @@ func (c *call) fallsBack(to candidate) bool {
 // edges, which may know of no endpoint, must not keep the request from it.
 func (c *call) shutOut(to candidate) {
 	c.shut = append(c.shut, shutGroup{to.group, to.rung == route.RungPanic})
-	if c.unwritten != maxUnwritten-1 {
+	if c.unwritten != maxUnsent-1 {
 		return
 	}
 	before := len(c.shut)
@@ -165,7 +165,7 @@ func (c *call) stretch(to candidate) {
 	if p := to.endpoint.Protocol; p == federation.HTTPS || p == federation.H2 {
 		reach += x.Timeouts.TLS
 	}
-	reach = hopSlack + maxUnwritten*reach
+	reach = hopSlack + maxUnsent*reach
 	if !c.hasOther(c.laneOf(c.at), c.at.group) {
 		reach += c.plan.wait // the request may wait for a place there
 	}

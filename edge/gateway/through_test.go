@@ -64,7 +64,7 @@ func TestTriesOfAZone(t *testing.T) {
 		"more zones and another lane": {federation.Permissive, []string{"az2", "az4", "az5", "az6"}, "[1 1 1]", 200},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tries := make(chan int, 2*maxUnwritten)
+			tries := make(chan int, 2*maxUnsent)
 			var edges []*fakeEdge
 			for _, zone := range c.zones {
 				edges = append(edges, &fakeEdge{id: zone, answer: func(x *exchange.Exchange) error {
