@@ -15,9 +15,9 @@ import (
 // call is a request on its way through the pipeline. It belongs to an exchange
 // and is used again with it, memory included.
 type call struct {
-	// awaits is the endpoint whose answer is awaited, while the request can be
+	// awaitedEndpoint is the endpoint whose answer is awaited, while the request can be
 	// moved away from it; see waiting.
-	awaits atomic.Pointer[endpoint]
+	awaitedEndpoint atomic.Pointer[endpoint]
 	// lasts is where its tunnel or stream is, which ends when that has drained.
 	lasts atomic.Pointer[endpoint]
 

@@ -261,12 +261,12 @@ func TestMovedTunnelCloses(t *testing.T) {
 	x.Request.Upgrade = "chat"
 	c := g.newCall(x)
 	upstream.lose = func() {
-		e := c.awaits.Load()
-		if e == nil || !c.awaits.CompareAndSwap(e, &g.waiting.claimed) {
+		e := c.awaitedEndpoint.Load()
+		if e == nil || !c.awaitedEndpoint.CompareAndSwap(e, &g.waiting.claimed) {
 			t.Error("the request does not wait")
 		}
 		x.Cancel(exchange.ErrZoneLost)
-		c.awaits.Store(nil)
+		c.awaitedEndpoint.Store(nil)
 	}
 	g.Serve(x)
 	if len(upstream.tunnels) != 2 || upstream.tunnels[0].closed != 1 || upstream.tunnels[1].closed != 0 || x.Response.Tunnel != upstream.tunnels[1] {

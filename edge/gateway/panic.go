@@ -20,7 +20,7 @@ func (c *call) survive() {
 		return
 	}
 	c.panicked(cause)
-	c.detach(&c.awaits) // an attempt may have been waited for
+	c.detach(&c.awaitedEndpoint) // an attempt may have been waited for
 	x := c.x
 	x.CloseResponse()
 	x.Release() // a transport may still be sending the request's body

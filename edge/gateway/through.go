@@ -148,7 +148,7 @@ func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
 
 // awaitPeer is await for another edge.
 func (c *call) awaitPeer(q *peer) (lost bool) {
-	c.awaits.Store(&q.standIn)
+	c.awaitedEndpoint.Store(&q.standIn)
 	if !q.standIn.zone.Load().demoted.Load() && !q.gone.Load() {
 		return false
 	}

@@ -54,20 +54,20 @@ func (w *waiting) move(cause error, lost func(*endpoint) bool, may func(*call) b
 
 func (c *call) move(cause error, lost func(*endpoint) bool, may func(*call) bool) bool {
 	for {
-		e := c.awaits.Load()
+		e := c.awaitedEndpoint.Load()
 		switch {
 		case e == &c.g.waiting.claimed:
 			runtime.Gosched() // whoever has it may give it back
 		case e == nil || !lost(e):
 			return false
-		case c.awaits.CompareAndSwap(e, &c.g.waiting.claimed):
+		case c.awaitedEndpoint.CompareAndSwap(e, &c.g.waiting.claimed):
 			// While it is claimed it stays as it was when it began to wait.
 			if may != nil && !may(c) {
-				c.awaits.Store(e)
+				c.awaitedEndpoint.Store(e)
 				return false
 			}
 			c.x.Cancel(cause)
-			c.awaits.Store(nil)
+			c.awaitedEndpoint.Store(nil)
 			return true
 		}
 	}
@@ -90,7 +90,7 @@ func (w *waiting) list() []*call {
 // or the endpoint is known to be lost already: whoever looked for waiting calls
 // may have missed this one. It waits for nothing then.
 func (c *call) await(e *endpoint) (lost bool) {
-	c.awaits.Store(e)
+	c.awaitedEndpoint.Store(e)
 	if !e.zone.Load().demoted.Load() && !e.tracker.Ejected() {
 		return false
 	}
@@ -99,4 +99,4 @@ func (c *call) await(e *endpoint) (lost bool) {
 }
 
 // arrive ends the waiting and reports whether the call was moved meanwhile.
-func (c *call) arrive() (moved bool) { return !c.detach(&c.awaits) }
+func (c *call) arrive() (moved bool) { return !c.detach(&c.awaitedEndpoint) }

@@ -102,7 +102,7 @@ func TestMovingRacesWithAnswers(t *testing.T) {
 				moved.Add(int64(x.State.(*call).retries))
 				answered.Add(1)
 				g.Done(x, nil)
-				if c := x.State.(*call); c.awaits.Load() != nil {
+				if c := x.State.(*call); c.awaitedEndpoint.Load() != nil {
 					t.Error("still waits")
 				}
 			}
@@ -128,9 +128,9 @@ func claimed(t *testing.T, upstream *claimUpstream) (c *call, at *endpoint, serv
 	served = make(chan struct{})
 	c = g.newCall(x)
 	go func() { g.Serve(x); close(served) }()
-	eventually(t, "the request waits", func() bool { return c.awaits.Load() != nil })
-	at = c.awaits.Load()
-	if !c.awaits.CompareAndSwap(at, &g.waiting.claimed) {
+	eventually(t, "the request waits", func() bool { return c.awaitedEndpoint.Load() != nil })
+	at = c.awaitedEndpoint.Load()
+	if !c.awaitedEndpoint.CompareAndSwap(at, &g.waiting.claimed) {
 		t.Fatal("not claimed")
 	}
 	return c, at, served
@@ -146,11 +146,11 @@ func TestAnswerWaitsForAClaim(t *testing.T) {
 	for range 1000 {
 		runtime.Gosched()
 	}
-	if c.awaits.Load() != &g.waiting.claimed {
+	if c.awaitedEndpoint.Load() != &g.waiting.claimed {
 		t.Error("the request went on while it was claimed")
 	}
 	x.Cancel(exchange.ErrZoneLost)
-	c.awaits.Store(nil)
+	c.awaitedEndpoint.Store(nil)
 	upstream.answers <- struct{}{} // of the second attempt
 	<-served
 	if x.Response.Status != 200 || x.Cause() != nil || c.retries != 1 || c.at.endpoint.Runtime == federation.Runtime(first) {
@@ -168,14 +168,14 @@ func TestAnswerOutlivesAClaim(t *testing.T) {
 	for range 1000 {
 		runtime.Gosched()
 	}
-	c.awaits.Store(first)
+	c.awaitedEndpoint.Store(first)
 	select {
 	case <-served:
 	case upstream.answers <- struct{}{}: // of a second attempt
 		<-served
 	}
-	if x.Response.Status != 200 || c.retries != 0 || c.awaits.Load() != nil {
-		t.Errorf("status %d, %d retries, waits at %p", x.Response.Status, c.retries, c.awaits.Load())
+	if x.Response.Status != 200 || c.retries != 0 || c.awaitedEndpoint.Load() != nil {
+		t.Errorf("status %d, %d retries, waits at %p", x.Response.Status, c.retries, c.awaitedEndpoint.Load())
 	}
 	g.Done(x, nil)
 }
@@ -188,7 +188,7 @@ func TestMovedTooLate(t *testing.T) {
 	x.Cancel(exchange.ErrClientGone)
 	x.Cancel(exchange.ErrZoneLost)
 	upstream.answers <- struct{}{} // for an attempt that must not be made
-	c.awaits.Store(nil)
+	c.awaitedEndpoint.Store(nil)
 	<-served
 	if x.Response.Status != 499 || c.retries != 0 {
 		t.Errorf("status %d, %d retries", x.Response.Status, c.retries)
@@ -207,7 +207,7 @@ func TestMovedAfterUpload(t *testing.T) {
 	_, _ = body.Next()
 	x.Cancel(exchange.ErrZoneLost)
 	upstream.answers <- struct{}{} // for an attempt that must not be made
-	c.awaits.Store(nil)
+	c.awaitedEndpoint.Store(nil)
 	<-served
 	if x.Response.Status != 503 || c.retries != 0 {
 		t.Errorf("status %d, %d retries", x.Response.Status, c.retries)
