@@ -18,8 +18,8 @@ type call struct {
 	// awaitedEndpoint is the endpoint whose answer is awaited, while the request can be
 	// moved away from it; see waiting.
 	awaitedEndpoint atomic.Pointer[endpoint]
-	// lasts is where its tunnel or stream is, which ends when that has drained.
-	lasts atomic.Pointer[endpoint]
+	// streamEndpoint is where its tunnel or stream is, which ends when that has drained.
+	streamEndpoint atomic.Pointer[endpoint]
 
 	g      *Gateway
 	x      *exchange.Exchange

@@ -238,7 +238,7 @@ func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
 		// It may last for hours; that it stands is the evidence.
 		c.learn(evidenceWorks, nil, x.Start)
 		c.reported = true
-	case c.at.pass.ticket.Trial(), c.lasts.Load() != nil:
+	case c.at.pass.ticket.Trial(), c.streamEndpoint.Load() != nil:
 		// Whether the endpoint is used again waits for this.
 		c.judge(true, time.Now())
 	}

@@ -270,7 +270,7 @@ func (g *Gateway) Done(x *exchange.Exchange, err error) {
 	defer c.surviveDone()
 	now := time.Now()
 	took := now.Sub(x.Start)
-	c.detach(&c.lasts)
+	c.detach(&c.streamEndpoint)
 	failure := exchange.AsError(err)
 	if failure != nil && c.stalled(failure) {
 		failure.Fault = exchange.FaultClient // the response waited for the rest of the request

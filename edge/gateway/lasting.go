@@ -108,18 +108,18 @@ func (g *Gateway) endLasting(over overstayed) {
 // end cancels what lasts there. It returns how much that was.
 func (w *waiting) end(over overstayed) (ended int) {
 	for _, c := range w.list() {
-		e := c.lasts.Load()
-		if e == nil || !c.lasts.CompareAndSwap(e, &w.claimed) {
+		e := c.streamEndpoint.Load()
+		if e == nil || !c.streamEndpoint.CompareAndSwap(e, &w.claimed) {
 			continue
 		}
 		// While it is claimed its route stays.
 		route := c.route.config
 		if !over.endpoints[e] && !over.routes[retired{route.ID, route.Service}] {
-			c.lasts.Store(e)
+			c.streamEndpoint.Store(e)
 			continue
 		}
 		c.x.Cancel(exchange.ErrDrained)
-		c.lasts.Store(nil)
+		c.streamEndpoint.Store(nil)
 		ended++
 	}
 	return ended

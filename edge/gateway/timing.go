@@ -140,7 +140,7 @@ func (c *call) isShort(perTry time.Duration) bool {
 func (c *call) headCame(e *endpoint) {
 	x := c.x
 	if x.Response.Tunnel != nil || isStream(x.Request.Method, &x.Response) {
-		c.lasts.Store(e)
+		c.streamEndpoint.Store(e)
 	}
 	if !c.clientDeadline.Equal(x.Deadline) {
 		x.Deadline = c.clientDeadline
