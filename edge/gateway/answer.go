@@ -171,7 +171,7 @@ func (c *call) explanation() string {
 	if e := c.at.endpoint; e != nil {
 		text += "; zone=" + e.Zone + "; instance=" + e.ID
 	}
-	if q := c.at.pass.peer; q != nil {
+	if q := c.at.permit.peer; q != nil {
 		text += "; through=" + q.edge.ID
 	}
 	return text
@@ -198,7 +198,7 @@ func (c *call) log(out *observe.AccessLog, took time.Duration) {
 	if e := c.at.endpoint; e != nil {
 		r.Instance, r.InstanceAddress, r.Zone = e.ID, e.Address, e.Zone
 	}
-	if q := c.at.pass.peer; q != nil {
+	if q := c.at.permit.peer; q != nil {
 		r.Through = q.edge.ID
 	}
 	switch {

@@ -80,7 +80,7 @@ type candidate struct {
 	endpoint *federation.Endpoint
 	group    *route.Group
 	rung     route.Rung
-	pass     pass
+	permit   permit
 }
 
 func (g *Gateway) newCall(x *exchange.Exchange) *call {

@@ -151,7 +151,7 @@ func (b *bounds) most() int64 {
 
 // enter counts one more request in flight, unless others took the last place
 // since it was picked. u is its upload, nil if it is none.
-func (e *endpoint) enter(u *upload) (p pass, ok bool) {
+func (e *endpoint) enter(u *upload) (p permit, ok bool) {
 	b := e.bounds.Load()
 	if b == nil {
 		e.inFlight.Add(1)
@@ -170,7 +170,7 @@ func (e *endpoint) enter(u *upload) (p pass, ok bool) {
 	}
 	if !e.inFlight.enter(b.most(), u != nil) {
 		p.ignore()
-		return pass{}, false
+		return permit{}, false
 	}
 	if u != nil {
 		u.at.Store(e)
@@ -180,7 +180,7 @@ func (e *endpoint) enter(u *upload) (p pass, ok bool) {
 }
 
 // leave gives the place back.
-func (e *endpoint) leave(p pass) {
+func (e *endpoint) leave(p permit) {
 	p.ignore()
 	e.inFlight.Add(-1)
 	if p.upload != nil {

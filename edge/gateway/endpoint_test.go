@@ -376,7 +376,7 @@ func TestEnterIsExact(t *testing.T) {
 	if entered.Load() != 5 {
 		t.Errorf("%d places, want 5", entered.Load())
 	}
-	e.leave(pass{})
+	e.leave(permit{})
 	if !enters() || enters() {
 		t.Error("a place that is free again is to be had once")
 	}

@@ -108,7 +108,7 @@ func (g *Gateway) pick(c *call, in lanes) (candidate, bool) {
 		}
 		c.tried = append(c.tried, next.endpoint)
 		var entered bool
-		if next.pass, entered = next.endpoint.Runtime.(*endpoint).enter(c.asUpload()); entered {
+		if next.permit, entered = next.endpoint.Runtime.(*endpoint).enter(c.asUpload()); entered {
 			c.tried = append(c.tried[:w.failed], next.endpoint)
 			return next, true
 		}
@@ -190,7 +190,7 @@ func (c *call) drop() {
 // attempt sends the request to one endpoint. Without a failure the response's
 // head is there, and the endpoint still counts the request.
 func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
-	if to.pass.peer != nil {
+	if to.permit.peer != nil {
 		return g.through(c, to)
 	}
 	x, e := c.x, to.endpoint.Runtime.(*endpoint)
@@ -238,7 +238,7 @@ func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
 		// It may last for hours; that it stands is the evidence.
 		c.learn(evidenceWorks, nil, x.Start)
 		c.reported = true
-	case c.at.pass.ticket.Trial(), c.streamEndpoint.Load() != nil:
+	case c.at.permit.ticket.Trial(), c.streamEndpoint.Load() != nil:
 		// Whether the endpoint is used again waits for this.
 		c.judge(true, time.Now())
 	}
@@ -318,13 +318,13 @@ func (g *Gateway) repeatable(c *call, failure *exchange.Error) retryReason {
 	case failure == errMove:
 		return retryRerouted
 	case failure == errUnreachable:
-		if q := c.at.pass.peer; q != nil {
+		if q := c.at.permit.peer; q != nil {
 			// It was the edge: through another one the endpoint is as good as any.
 			c.tried, c.left = c.tried[:len(c.tried)-1], q
 		}
 		return retryUnreachable
 	case !failure.Wrote:
-		if c.at.pass.peer == nil {
+		if c.at.permit.peer == nil {
 			c.unwritten++ // hop counts for itself
 		}
 		if c.unwritten < maxUnsent || c.unwritten < c.mostUnwritten() && c.fallsBack(c.at) {

@@ -7,10 +7,10 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// pass is the permission of an endpoint's breaker for one attempt, or the edge
+// permit is the permission of an endpoint's breaker for one attempt, or the edge
 // that leads to the endpoint; its zero value is that of an endpoint without
 // either.
-type pass struct {
+type permit struct {
 	breaker *breaker.Breaker
 	ticket  breaker.Ticket
 	peer    *peer
@@ -20,7 +20,7 @@ type pass struct {
 // judge tells the breaker, once for each attempt, how the endpoint did. What
 // says nothing about the endpoint is not told: see leave.
 func (c *call) judge(well bool, now time.Time) {
-	p := &c.at.pass
+	p := &c.at.permit
 	switch {
 	case p.breaker == nil:
 		return
@@ -33,7 +33,7 @@ func (c *call) judge(well bool, now time.Time) {
 }
 
 // ignore gives the permission back, unless the breaker was told already.
-func (p pass) ignore() {
+func (p permit) ignore() {
 	if p.breaker != nil {
 		p.breaker.Ignore(p.ticket)
 	}
@@ -43,7 +43,7 @@ func (p pass) ignore() {
 func (c *call) leave() {
 	e := c.holds
 	c.holds = nil
-	e.leave(c.at.pass)
+	e.leave(c.at.permit)
 	c.route.service.freed(e)
 }
 

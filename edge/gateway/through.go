@@ -39,10 +39,10 @@ type shutGroup struct {
 // so that a second one is tried within the attempt.
 func (g *Gateway) through(c *call, to candidate) *exchange.Error {
 	c.at, c.holds, c.failure = to, to.endpoint.Runtime.(*endpoint), nil
-	passage := to.pass.peer.standIn.zone.Load().through
-	if c.left == to.pass.peer {
+	passage := to.permit.peer.standIn.zone.Load().through
+	if c.left == to.permit.peer {
 		if other := passage.next(c.left, true); other != nil {
-			c.at.pass.peer = other
+			c.at.permit.peer = other
 		}
 	}
 	var failure *exchange.Error
@@ -55,11 +55,11 @@ func (g *Gateway) through(c *call, to candidate) *exchange.Error {
 			errors.Is(failure.Err, errNotProcessed) || c.x.Cause() != nil || c.late() {
 			break
 		}
-		other := passage.next(c.at.pass.peer, true)
+		other := passage.next(c.at.permit.peer, true)
 		if other == nil {
 			break
 		}
-		c.at.pass.peer = other
+		c.at.permit.peer = other
 	}
 	if !failure.Wrote && failure != errMove {
 		c.shutOut(to)
@@ -124,7 +124,7 @@ func (g *Gateway) hop(c *call, to candidate, tries int) *exchange.Error {
 }
 
 func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
-	x, q := c.x, c.at.pass.peer
+	x, q := c.x, c.at.permit.peer
 	moveable := c.moveable(to)
 	if moveable && c.awaitPeer(q) {
 		return c.note(c.settle())

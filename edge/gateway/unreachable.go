@@ -34,13 +34,13 @@ func (c *call) mayLeave() bool {
 // dead. One that was sent to another edge stays where no other zone or edge would take
 // it: it could only fail, and a busy edge may look dead for a moment.
 func (c *call) mayMove() bool {
-	return c.at.pass.peer == nil || c.hasOther(c.decision.Lane, c.at.group) || c.hasOther(c.decision.Fallback, nil) || c.hasOtherWay()
+	return c.at.permit.peer == nil || c.hasOther(c.decision.Lane, c.at.group) || c.hasOther(c.decision.Fallback, nil) || c.hasOtherWay()
 }
 
 // hasOtherWay reports whether another edge leads to the endpoint that the request
 // waits for.
 func (c *call) hasOtherWay() bool {
-	q := c.at.pass.peer
+	q := c.at.permit.peer
 	return q != nil && c.holds.works() && q.standIn.zone.Load().through.hasOther(q)
 }
 
