@@ -36,11 +36,11 @@ type peer struct {
 	edge     federation.Edge
 	sent     bool     // it may be sent to
 	upstream Upstream // nil: it is not, or there can be no transport
-	// standIn takes an endpoint's place in what says where a request waits or
+	// asEndpoint takes an endpoint's place in what says where a request waits or
 	// lasts, and counts the requests that wait for this edge.
-	standIn  endpoint
-	doubtful atomic.Bool // gossip suspects it, or has never met it
-	gone     atomic.Bool // it is not sent to any more
+	asEndpoint endpoint
+	doubtful   atomic.Bool // gossip suspects it, or has never met it
+	gone       atomic.Bool // it is not sent to any more
 
 	mu           sync.Mutex                // orders the changes of what follows, but for those of next
 	failures     atomic.Int32              // in a row
@@ -93,8 +93,8 @@ func (p *passage) hasOther(than *peer) bool {
 
 // roundTrip sends a request to the edge, and counts it meanwhile.
 func (q *peer) roundTrip(x *exchange.Exchange) error {
-	q.standIn.inFlight.Add(1)
-	defer q.standIn.inFlight.Add(-1) // also after a panic
+	q.asEndpoint.inFlight.Add(1)
+	defer q.asEndpoint.inFlight.Add(-1) // also after a panic
 	return q.upstream.RoundTrip(x)
 }
 
@@ -102,7 +102,7 @@ func (q *peer) before(other *peer) bool {
 	if doubtful := q.doubtful.Load(); doubtful != other.doubtful.Load() {
 		return !doubtful
 	}
-	return q.standIn.inFlight.Load() < other.standIn.inFlight.Load()
+	return q.asEndpoint.inFlight.Load() < other.asEndpoint.inFlight.Load()
 }
 
 func (q *peer) pause() time.Duration {
@@ -130,7 +130,7 @@ func (q *peer) failed(now time.Time) (ejected bool) {
 }
 
 // isAt reports whether what waits at e waits for this edge.
-func (q *peer) isAt(e *endpoint) bool { return e == &q.standIn }
+func (q *peer) isAt(e *endpoint) bool { return e == &q.asEndpoint }
 
 // worked notes that it answered.
 func (q *peer) worked() {
@@ -211,8 +211,8 @@ func (g *Gateway) peersByID() map[string]*peer {
 
 func (g *Gateway) newPeer(edge federation.Edge, sent bool) *peer {
 	q := &peer{edge: edge, sent: sent}
-	q.standIn.g = g
-	q.standIn.zone.Store(g.zone(edge.Zone))
+	q.asEndpoint.g = g
+	q.asEndpoint.zone.Store(g.zone(edge.Zone))
 	q.doubtful.Store(edge.Status != federation.EdgeAlive)
 	if !sent {
 		return q

@@ -326,10 +326,10 @@ func TestDoorsOfEdges(t *testing.T) {
 		b.doubtful.Store(true)
 		expect("b is doubtful", a)
 		b.doubtful.Store(false)
-		a.standIn.inFlight.Store(1)
+		a.asEndpoint.inFlight.Store(1)
 		expect("b is less busy", b)
-		a.standIn.inFlight.Store(0)
-		b.standIn.inFlight.Store(2)
+		a.asEndpoint.inFlight.Store(0)
+		b.asEndpoint.inFlight.Store(2)
 		for n := range peerFailures {
 			expect("a is well", a)
 			if closed := a.failed(time.Now()); closed != (n == peerFailures-1) {

@@ -39,7 +39,7 @@ type shutGroup struct {
 // so that a second one is tried within the attempt.
 func (g *Gateway) through(c *call, to candidate) *exchange.Error {
 	c.at, c.holds, c.failure = to, to.endpoint.Runtime.(*endpoint), nil
-	passage := to.permit.peer.standIn.zone.Load().through
+	passage := to.permit.peer.asEndpoint.zone.Load().through
 	if c.left == to.permit.peer {
 		if other := passage.next(c.left, true); other != nil {
 			c.at.permit.peer = other
@@ -148,8 +148,8 @@ func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
 
 // awaitPeer is await for another edge.
 func (c *call) awaitPeer(q *peer) (lost bool) {
-	c.awaitedEndpoint.Store(&q.standIn)
-	if !q.standIn.zone.Load().demoted.Load() && !q.gone.Load() {
+	c.awaitedEndpoint.Store(&q.asEndpoint)
+	if !q.asEndpoint.zone.Load().demoted.Load() && !q.gone.Load() {
 		return false
 	}
 	c.arrive()
@@ -256,7 +256,7 @@ func (g *Gateway) unreached(c *call, q *peer, failure *exchange.Error) *exchange
 	default:
 		return failure
 	}
-	g.zoneFailed(q.standIn.zone.Load(), now)
+	g.zoneFailed(q.asEndpoint.zone.Load(), now)
 	return failure
 }
 
@@ -272,7 +272,7 @@ func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
 		x.Response.Header.Del(exchange.FieldXGrayHop)
 		c.reported = true // to the other edge's trackers
 		c.metInstance(to, v.instance)
-		c.headCame(&q.standIn)
+		c.headCame(&q.asEndpoint)
 		c.failedBefore = c.failedBefore || c.failed()
 		to.endpoint.Runtime.(*endpoint).tracker.SiblingResponse(c.failed(), time.Now().UnixNano())
 		return nil

@@ -83,7 +83,7 @@ func TestUnreachable(t *testing.T) {
 		for range peerFailures {
 			r.ask("GET", "/", tagged).expect(t, 200, "")
 		}
-		eventually(t, "the GET leaves a", func() bool { return r.gateway.peersByID()["a"].standIn.inFlight.Load() == 1 })
+		eventually(t, "the GET leaves a", func() bool { return r.gateway.peersByID()["a"].asEndpoint.inFlight.Load() == 1 })
 		got := <-get
 		got.expect(t, 200, "")
 		if decision := got.Header.Get("x-gray-decision"); !strings.HasSuffix(decision, "instance=canary; through=b") {
