@@ -76,9 +76,9 @@ type bounds struct {
 	// breaker is nil for none; options are its.
 	breaker *breaker.Breaker
 	options breaker.Options
-	// through leads to the endpoint, whose capacity and breaker are then the
+	// peers leads to the endpoint, whose capacity and breaker are then the
 	// other edge's to mind; nil: it is reached directly.
-	through *passage
+	peers *peerPool
 }
 
 var (
@@ -126,13 +126,13 @@ func (e *endpoint) works() bool {
 
 // closed reports whether the breaker lets a request pass, and there is a way.
 func (b *bounds) closed() bool {
-	return (b.breaker == nil || b.breaker.Admits()) && (b.through == nil || b.through.open())
+	return (b.breaker == nil || b.breaker.Admits()) && (b.peers == nil || b.peers.available())
 }
 
-// way is the passage that leads to the endpoint, nil for none.
-func (e *endpoint) way() *passage {
+// peerPool is the passage that leads to the endpoint, nil for none.
+func (e *endpoint) peerPool() *peerPool {
 	if b := e.bounds.Load(); b != nil {
-		return b.through
+		return b.peers
 	}
 	return nil
 }
@@ -163,8 +163,8 @@ func (e *endpoint) enter(u *upload) (p permit, ok bool) {
 		}
 		p.breaker = b.breaker
 	}
-	if b.through != nil {
-		if p.peer = b.through.next(nil, true); p.peer == nil {
+	if b.peers != nil {
+		if p.peer = b.peers.next(nil, true); p.peer == nil {
 			return p, false
 		}
 	}
@@ -273,17 +273,17 @@ type loads struct {
 
 // bind sets what an endpoint lets in, with what the other edges have in flight
 // there. Held under mu.
-func (g *Gateway) bind(e *endpoint, i *federation.Instance, policy *Policy, capacity int64, through *passage) {
+func (g *Gateway) bind(e *endpoint, i *federation.Instance, policy *Policy, capacity int64, through *peerPool) {
 	limit := g.limitOf(e, i, policy, through)
 	if policy.Breaker == nil && capacity == 0 && through == nil {
 		e.bounds.Store(g.onlyLimit(limit))
 		return
 	}
-	old, b := e.bounds.Load(), &bounds{limit: limit, capacity: capacity, through: through}
+	old, b := e.bounds.Load(), &bounds{limit: limit, capacity: capacity, peers: through}
 	if through == nil && policy.Breaker != nil {
 		b.options = *policy.Breaker
 	}
-	if old != nil && old.options == b.options && old.through == through {
+	if old != nil && old.options == b.options && old.peers == through {
 		if old.limit == b.limit && old.capacity == capacity {
 			return
 		}
@@ -309,7 +309,7 @@ func (g *Gateway) onlyLimit(limit int64) *bounds {
 
 // limitOf returns how many requests of this edge an instance gets at once, by the policy
 // and by what its transport carries; 0 for no limit.
-func (g *Gateway) limitOf(e *endpoint, i *federation.Instance, policy *Policy, through *passage) int64 {
+func (g *Gateway) limitOf(e *endpoint, i *federation.Instance, policy *Policy, through *peerPool) int64 {
 	limit, carried := policy.MaxRequests, 0
 	if g.opts.MaxRequests != nil && through == nil {
 		carried = g.opts.MaxRequests(i)

@@ -74,7 +74,7 @@ type Choice struct {
 
 func choiceOf(c candidate) Choice {
 	choice := Choice{Instance: c.endpoint.Instance, Rung: c.rung.String()}
-	if way := c.endpoint.Runtime.(*endpoint).way(); way != nil {
+	if way := c.endpoint.Runtime.(*endpoint).peerPool(); way != nil {
 		if q := way.next(nil, false); q != nil {
 			choice.Through = q.edge.ID
 		}
@@ -271,7 +271,7 @@ func stepOf(group *route.Group, rung route.Rung, c *call) Step {
 			}
 		case ok && rt.tracker.Ejected():
 			s.Ejected++
-		case ok && rt.way() != nil && !rt.way().open():
+		case ok && rt.peerPool() != nil && !rt.peerPool().available():
 			s.Unreachable++
 		case ok && !rt.works() && !rt.refused.Load():
 			s.BreakerOpen++

@@ -25,8 +25,8 @@ const (
 	peerTries = 2
 )
 
-// passage is the way into a zone whose endpoints are reached through its edges.
-type passage struct {
+// peerPool is the way into a zone whose endpoints are reached through its edges.
+type peerPool struct {
 	zone  *zone
 	peers atomic.Pointer[[]*peer] // those that may live, by id; nil: none
 }
@@ -48,20 +48,20 @@ type peer struct {
 }
 
 // list is the edges that may let requests in.
-func (p *passage) list() []*peer {
+func (p *peerPool) list() []*peer {
 	if peers := p.peers.Load(); peers != nil {
 		return *peers
 	}
 	return nil
 }
 
-// open reports whether one of the zone's edges lets a request in.
-func (p *passage) open() bool { return p.next(nil, false) != nil }
+// available reports whether one of the zone's edges lets a request in.
+func (p *peerPool) available() bool { return p.next(nil, false) != nil }
 
 // next is the edge that a request goes to, other than the one given: an ejected one
 // that is to be tried again, else the least busy of those that are well. take
 // false: nobody goes there yet.
-func (p *passage) next(not *peer, take bool) *peer {
+func (p *peerPool) next(not *peer, take bool) *peer {
 	var best *peer
 	var now time.Time
 	for _, q := range p.list() {
@@ -87,7 +87,7 @@ func (p *passage) next(not *peer, take bool) *peer {
 
 // hasOther reports whether an edge, other than the one given, lets in whatever
 // comes.
-func (p *passage) hasOther(than *peer) bool {
+func (p *peerPool) hasOther(than *peer) bool {
 	return slices.ContainsFunc(p.list(), func(q *peer) bool { return q != than && q.ejectedUntil.Load() == nil })
 }
 
@@ -162,7 +162,7 @@ func (g *Gateway) SetPeer(edge federation.Edge, gone bool) {
 	g.peersMu.Lock()
 	before := g.peersByID()
 	old := before[edge.ID]
-	sent := !gone && edge.Peer != "" && mayLive(edge.Status) && g.zone(edge.Zone).through != nil
+	sent := !gone && edge.Peer != "" && mayLive(edge.Status) && g.zone(edge.Zone).peers != nil
 	if old != nil && !gone && old.sent == sent && (!sent || old.same(&edge)) {
 		old.doubtful.Store(edge.Status != federation.EdgeAlive)
 		g.peersMu.Unlock()
@@ -237,7 +237,7 @@ func zonesOf(peers ...*peer) (names []string) {
 
 // setPassage lists the edges of a zone. Held under peersMu.
 func (g *Gateway) setPassage(z *zone, peers map[string]*peer) {
-	if z.through == nil {
+	if z.peers == nil {
 		return
 	}
 	var list []*peer
@@ -247,7 +247,7 @@ func (g *Gateway) setPassage(z *zone, peers map[string]*peer) {
 		}
 	}
 	slices.SortFunc(list, func(a, b *peer) int { return cmp.Compare(a.edge.ID, b.edge.ID) })
-	z.through.peers.Store(&list)
+	z.peers.peers.Store(&list)
 }
 
 // retire lets go of an edge that is dead, has begun another life, or is reached

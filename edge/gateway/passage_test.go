@@ -314,7 +314,7 @@ func TestNoLivingEdge(t *testing.T) {
 // request after each pause, which grows.
 func TestDoorsOfEdges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p passage
+		var p peerPool
 		a, b := &peer{edge: federation.Edge{ID: "a"}}, &peer{edge: federation.Edge{ID: "b"}}
 		p.peers.Store(&[]*peer{a, b})
 		expect := func(what string, want *peer) {

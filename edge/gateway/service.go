@@ -151,13 +151,13 @@ func (g *Gateway) adopt(sp *servicePlan, e *federation.Endpoint, policy *Policy)
 		rt.zone.Store(z)
 	}
 	capacity := int64(0)
-	if e.Capacity > 0 && z.through == nil {
+	if e.Capacity > 0 && z.peers == nil {
 		sp.metered = append(sp.metered, meter{e.Key, rt})
 		if e.Zone != g.opts.Topology.Zone {
 			capacity = int64(e.Capacity)
 		}
 	}
-	g.bind(rt, e.Instance, policy, capacity, z.through)
+	g.bind(rt, e.Instance, policy, capacity, z.peers)
 	g.setDraining(rt, e.Draining)
 	if !slices.Contains(sp.zones, z) {
 		sp.zones = append(sp.zones, z)

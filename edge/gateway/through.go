@@ -39,7 +39,7 @@ type shutGroup struct {
 // so that a second one is tried within the attempt.
 func (g *Gateway) through(c *call, to candidate) *exchange.Error {
 	c.at, c.holds, c.failure = to, to.endpoint.Runtime.(*endpoint), nil
-	passage := to.permit.peer.asEndpoint.zone.Load().through
+	passage := to.permit.peer.asEndpoint.zone.Load().peers
 	if c.left == to.permit.peer {
 		if other := passage.next(c.left, true); other != nil {
 			c.at.permit.peer = other
@@ -98,7 +98,7 @@ func (c *call) shutOut(to candidate) {
 	}
 	before := len(c.shut)
 	for _, group := range c.decision.Lane.Groups {
-		if c.g.zone(group.Zone).through != nil {
+		if c.g.zone(group.Zone).peers != nil {
 			c.shut = append(c.shut, shutGroup{group: group})
 		}
 	}

@@ -19,7 +19,7 @@ type zone struct {
 	dead     atomic.Bool               // all of its edges are
 	demoted  atomic.Bool               // written under Gateway.mu
 	failedAt atomic.Pointer[time.Time] // nil: it has responded since
-	through  *passage                  // nil: its endpoints are reached directly
+	peers    *peerPool                 // nil: its endpoints are reached directly
 }
 
 // zone returns the one of that name, made at first.
@@ -30,7 +30,7 @@ func (g *Gateway) zone(name string) *zone {
 	if z == nil {
 		z = &zone{name: name}
 		if g.opts.Through != nil && name != g.opts.Topology.Zone && g.opts.Through(name) {
-			z.through = &passage{zone: z}
+			z.peers = &peerPool{zone: z}
 		}
 		g.zones[name] = z
 	}
