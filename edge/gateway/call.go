@@ -48,7 +48,7 @@ type call struct {
 	failedBefore bool
 	tried        []*federation.Endpoint
 	stale        bool // an idle connection has failed the request, others may be as dead: a firewall has forgotten them
-	shut         []shutGroup
+	excluded     []excludedGroup
 	full         []*route.Group // of shut, those that lacked nothing but room, as other edges said
 	left         *peer          // the edge that broke off
 	avoid        string         // the zone of the first failure
@@ -95,8 +95,8 @@ func (g *Gateway) newCall(x *exchange.Exchange) *call {
 func (c *call) end() {
 	clear(c.tried)
 	c.tried = c.tried[:0]
-	clear(c.shut)
-	c.shut, c.left, c.stale, c.from = c.shut[:0], nil, false, ""
+	clear(c.excluded)
+	c.excluded, c.left, c.stale, c.from = c.excluded[:0], nil, false, ""
 	c.full, c.ask = nil, peerAsk{}
 	c.input = route.Input{}
 	c.tag, c.counts = "", false

@@ -91,7 +91,7 @@ func (g *Gateway) forward(c *call) *refusal {
 func (g *Gateway) pick(c *call, in lanes) (candidate, bool) {
 	w := walk{
 		plan: c.plan, decision: c.decision, rnd: g.opts.Rand(), hash: c.hash, hashed: c.hashed, avoid: c.avoid,
-		panicking: in == allLanes && c.plan.panicking, tried: c.tried, failed: len(c.tried), shut: c.shut, full: c.full,
+		panicking: in == allLanes && c.plan.panicking, tried: c.tried, failed: len(c.tried), excluded: c.excluded, full: c.full,
 	}
 	switch in {
 	case allLanes:

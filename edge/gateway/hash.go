@@ -117,7 +117,7 @@ func (w *walk) openOwner() (owner candidate, ok bool) {
 		if !more {
 			return owner, owner.endpoint != nil
 		}
-		if w.isShut(group, true) || owner.endpoint != nil && !group.Near {
+		if w.isExcluded(group, true) || owner.endpoint != nil && !group.Near {
 			continue
 		}
 		for _, list := range [2][]*federation.Endpoint{group.Unhealthy, group.Endpoints} {
@@ -138,7 +138,7 @@ func (w *walk) openOwner() (owner candidate, ok bool) {
 func (w *walk) owner(lane *route.Lane, avoid string) int {
 	owner, lowest := -1, math.Inf(1)
 	for i, group := range lane.Groups {
-		if !group.Near || group.Zone == avoid || w.isShut(group, false) {
+		if !group.Near || group.Zone == avoid || w.isExcluded(group, false) {
 			continue
 		}
 		if e, score := w.plan.rings[group.Index].Pick(w.hash, w.tried); e != nil && score < lowest {

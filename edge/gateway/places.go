@@ -226,7 +226,7 @@ func (c *call) leaveService() {
 // busyLane returns the lane in which an endpoint for the request lacks nothing but room,
 // or has that now; nil: none.
 func (c *call) busyLane() *route.Lane {
-	w := walk{decision: c.decision, tried: c.tried, failed: len(c.tried), shut: c.shut, here: c.from != ""}
+	w := walk{decision: c.decision, tried: c.tried, failed: len(c.tried), excluded: c.excluded, here: c.from != ""}
 	return w.busyLane()
 }
 

@@ -25,9 +25,9 @@ var (
 	errNoVerdict    = errors.New("answer without a word on what became of the request")
 )
 
-// shutGroup is a group that a request has no way into any more, on the rungs or
+// excludedGroup is a group that a request has no way into any more, on the rungs or
 // on that of panic.
-type shutGroup struct {
+type excludedGroup struct {
 	group     *route.Group
 	panicking bool
 }
@@ -92,18 +92,18 @@ func (c *call) fallsBack(to candidate) bool {
 // attempt is for an endpoint that this edge reaches itself, if the lane has one: further
 // edges, which may know of no endpoint, must not keep the request from it.
 func (c *call) shutOut(to candidate) {
-	c.shut = append(c.shut, shutGroup{to.group, to.rung == route.RungPanic})
+	c.excluded = append(c.excluded, excludedGroup{to.group, to.rung == route.RungPanic})
 	if c.unwritten != maxUnsent-1 {
 		return
 	}
-	before := len(c.shut)
+	before := len(c.excluded)
 	for _, group := range c.decision.Lane.Groups {
 		if c.g.zone(group.Zone).peers != nil {
-			c.shut = append(c.shut, shutGroup{group: group})
+			c.excluded = append(c.excluded, excludedGroup{group: group})
 		}
 	}
 	if !c.hasOther(c.decision.Lane, nil) {
-		c.shut = c.shut[:before]
+		c.excluded = c.excluded[:before]
 	}
 }
 

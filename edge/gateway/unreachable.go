@@ -51,7 +51,7 @@ func (c *call) hasOther(lane *route.Lane, outside *route.Group) bool {
 		return false
 	}
 	for _, group := range lane.Groups {
-		if group == outside || slices.Contains(c.shut, shutGroup{group: group}) {
+		if group == outside || slices.Contains(c.excluded, excludedGroup{group: group}) {
 			continue
 		}
 		for _, e := range group.Endpoints {

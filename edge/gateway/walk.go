@@ -22,10 +22,10 @@ type walk struct {
 	// panicking opens unhealthy endpoints once every rung is empty.
 	panicking bool
 	tried     []*federation.Endpoint
-	failed    int            // of tried, the first ones, which have failed the request; the others had no room
-	shut      []shutGroup    // groups that there is no way into
-	full      []*route.Group // of these, those that lack nothing but room
-	here      bool           // only this zone's endpoints may answer
+	failed    int             // of tried, the first ones, which have failed the request; the others had no room
+	excluded  []excludedGroup // groups that there is no way into
+	full      []*route.Group  // of these, those that lack nothing but room
+	here      bool            // only this zone's endpoints may answer
 	// passed is told of each group that had none; nil: nobody asks.
 	passed func(*route.Group, route.Rung)
 }
@@ -42,7 +42,7 @@ func (w *walk) next() (candidate, bool) {
 		if w.decision.Canary && (rung == route.RungBaselineLocal || rung == route.RungBaselineCrossZone) && w.isBusy(w.decision.Lane) {
 			return candidate{}, false
 		}
-		if len(w.shut) > 0 && w.isShut(group, false) {
+		if len(w.excluded) > 0 && w.isExcluded(group, false) {
 			continue
 		}
 		if e := w.pick(group); e != nil {
@@ -64,7 +64,7 @@ func (w *walk) next() (candidate, bool) {
 		if !ok {
 			return candidate{}, false
 		}
-		if len(w.shut) > 0 && w.isShut(group, true) {
+		if len(w.excluded) > 0 && w.isExcluded(group, true) {
 			continue
 		}
 		if e := w.open(group); e != nil {
@@ -92,7 +92,7 @@ func (w *walk) isBusy(lane *route.Lane) bool {
 		if slices.Contains(w.full, group) {
 			return true
 		}
-		if w.isShut(group, false) || w.here && !group.Here {
+		if w.isExcluded(group, false) || w.here && !group.Here {
 			continue
 		}
 		for _, e := range group.Endpoints {
@@ -143,8 +143,8 @@ func (w *walk) open(group *route.Group) *federation.Endpoint {
 	return nil
 }
 
-func (w *walk) isShut(group *route.Group, panicking bool) bool {
-	for _, s := range w.shut {
+func (w *walk) isExcluded(group *route.Group, panicking bool) bool {
+	for _, s := range w.excluded {
 		if s.group == group && s.panicking == panicking {
 			return true
 		}
