@@ -175,7 +175,7 @@ func (g *Gateway) explainLadder(c *call, e *Explanation) *refusal {
 	passed := make(map[*route.Group]bool)
 	w := walk{
 		plan: c.plan, decision: c.decision, rnd: g.opts.Rand(), hash: c.hash, hashed: c.hashed, panicking: e.Panicking,
-		passed: func(group *route.Group, _ route.Rung) { passed[group] = true },
+		onSkip: func(group *route.Group, _ route.Rung) { passed[group] = true },
 	}
 	chosen, ok := w.next()
 	how, busy := entered, c.busyLane()
@@ -224,7 +224,7 @@ func (g *Gateway) explainLadder(c *call, e *Explanation) *refusal {
 		e.Steps = append(e.Steps, s)
 	}
 	// What comes after the chosen one.
-	w.passed = nil
+	w.onSkip = nil
 	at := c.at
 	for ok {
 		w.tried = append(w.tried, c.at.endpoint)

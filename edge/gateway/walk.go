@@ -26,8 +26,8 @@ type walk struct {
 	excluded  []excludedGroup // groups that there is no way into
 	full      []*route.Group  // of these, those that lack nothing but room
 	here      bool            // only this zone's endpoints may answer
-	// passed is told of each group that had none; nil: nobody asks.
-	passed func(*route.Group, route.Rung)
+	// onSkip is told of each group that had none; nil: nobody asks.
+	onSkip func(*route.Group, route.Rung)
 }
 
 // next returns the next endpoint to try. It does not leave a lane for want of room: see
@@ -48,8 +48,8 @@ func (w *walk) next() (candidate, bool) {
 		if e := w.pick(group); e != nil {
 			return candidate{endpoint: e, group: group, rung: rung}, true
 		}
-		if w.passed != nil {
-			w.passed(group, rung)
+		if w.onSkip != nil {
+			w.onSkip(group, rung)
 		}
 	}
 	if !w.panicking || w.busyLane() != nil {
@@ -70,8 +70,8 @@ func (w *walk) next() (candidate, bool) {
 		if e := w.open(group); e != nil {
 			return candidate{endpoint: e, group: group, rung: rung}, true
 		}
-		if w.passed != nil {
-			w.passed(group, rung)
+		if w.onSkip != nil {
+			w.onSkip(group, rung)
 		}
 	}
 }
