@@ -103,11 +103,11 @@ func (e *endpoint) InFlight() int64 { return e.inFlight.Load() }
 // Admits implements [federation.Runtime]. What requests experienced counts at
 // once, before the snapshot follows.
 func (e *endpoint) Admits() bool {
-	return !e.tracker.Ejected() && e.open()
+	return !e.tracker.Ejected() && e.admitsIgnoringHealth()
 }
 
-// open reports whether nothing but its health is against one more request.
-func (e *endpoint) open() bool {
+// admitsIgnoringHealth reports whether nothing but its health is against one more request.
+func (e *endpoint) admitsIgnoringHealth() bool {
 	b := e.bounds.Load()
 	return !e.refused.Load() && (b == nil || e.inFlight.Load() < b.most() && b.closed())
 }

@@ -123,7 +123,7 @@ func (w *walk) openOwner() (owner candidate, ok bool) {
 		for _, list := range [2][]*federation.Endpoint{group.Unhealthy, group.Endpoints} {
 			for _, e := range list {
 				rt, opens := e.Runtime.(*endpoint)
-				if score := balance.Score(w.hash, e); score < lowest && opens && !isAmong(w.tried, e) && rt.open() {
+				if score := balance.Score(w.hash, e); score < lowest && opens && !isAmong(w.tried, e) && rt.admitsIgnoringHealth() {
 					owner, lowest = candidate{endpoint: e, group: group, rung: rung}, score
 				}
 			}

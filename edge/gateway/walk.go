@@ -135,7 +135,7 @@ func (w *walk) open(group *route.Group) *federation.Endpoint {
 	for _, list := range [2][]*federation.Endpoint{group.Unhealthy, group.Endpoints} {
 		for n := range list {
 			e := list[(w.rnd>>16+uint64(n))%uint64(len(list))]
-			if rt, ok := e.Runtime.(*endpoint); ok && !isAmong(w.tried, e) && rt.open() {
+			if rt, ok := e.Runtime.(*endpoint); ok && !isAmong(w.tried, e) && rt.admitsIgnoringHealth() {
 				return e
 			}
 		}
