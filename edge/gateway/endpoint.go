@@ -118,8 +118,8 @@ func (e *endpoint) takesUploads() bool {
 	return b == nil || e.inFlight.uploads() < uploadsOf(b.most())
 }
 
-// works reports whether nothing but want of room is against one more request.
-func (e *endpoint) works() bool {
+// admitsIgnoringLimits reports whether nothing but want of room is against one more request.
+func (e *endpoint) admitsIgnoringLimits() bool {
 	b := e.bounds.Load()
 	return !e.tracker.Ejected() && !e.refused.Load() && (b == nil || b.closed())
 }

@@ -273,7 +273,7 @@ func stepOf(group *route.Group, rung route.Rung, c *call) Step {
 			s.Ejected++
 		case ok && rt.peerPool() != nil && !rt.peerPool().available():
 			s.Unreachable++
-		case ok && !rt.works() && !rt.refused.Load():
+		case ok && !rt.admitsIgnoringLimits() && !rt.refused.Load():
 			s.BreakerOpen++
 		default:
 			s.NotAdmitting++

@@ -41,7 +41,7 @@ func (c *call) mayMove() bool {
 // waits for.
 func (c *call) hasOtherWay() bool {
 	q := c.at.permit.peer
-	return q != nil && c.holds.works() && q.asEndpoint.zone.Load().peers.hasOther(q)
+	return q != nil && c.holds.admitsIgnoringLimits() && q.asEndpoint.zone.Load().peers.hasOther(q)
 }
 
 // hasOther reports whether a lane has an endpoint, outside of a group, that would

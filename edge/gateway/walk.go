@@ -97,7 +97,7 @@ func (w *walk) isBusy(lane *route.Lane) bool {
 		}
 		for _, e := range group.Endpoints {
 			rt, ok := e.Runtime.(*endpoint)
-			if ok && rt.works() && (!w.here || rt.peerPool() == nil) && !isAmong(w.tried[:w.failed], e) {
+			if ok && rt.admitsIgnoringLimits() && (!w.here || rt.peerPool() == nil) && !isAmong(w.tried[:w.failed], e) {
 				return true
 			}
 		}
