@@ -109,7 +109,7 @@ func (e *endpoint) Admits() bool {
 // admitsIgnoringHealth reports whether nothing but its health is against one more request.
 func (e *endpoint) admitsIgnoringHealth() bool {
 	b := e.bounds.Load()
-	return !e.refused.Load() && (b == nil || e.inFlight.Load() < b.most() && b.closed())
+	return !e.refused.Load() && (b == nil || e.inFlight.Load() < b.most() && b.allows())
 }
 
 // takesUploads reports whether there is room for one more upload.
@@ -121,11 +121,11 @@ func (e *endpoint) takesUploads() bool {
 // admitsIgnoringLimits reports whether nothing but want of room is against one more request.
 func (e *endpoint) admitsIgnoringLimits() bool {
 	b := e.bounds.Load()
-	return !e.tracker.Ejected() && !e.refused.Load() && (b == nil || b.closed())
+	return !e.tracker.Ejected() && !e.refused.Load() && (b == nil || b.allows())
 }
 
-// closed reports whether the breaker lets a request pass, and there is a way.
-func (b *bounds) closed() bool {
+// allows reports whether the breaker lets a request pass, and there is a way.
+func (b *bounds) allows() bool {
 	return (b.breaker == nil || b.breaker.Admits()) && (b.peers == nil || b.peers.available())
 }
 
