@@ -45,26 +45,26 @@ type call struct {
 	holds    *endpoint // in whose count of requests in flight this one is
 	reported bool      // the endpoint's tracker knows
 	// failedBefore: an endpoint failed the request after it had been connected to.
-	failedBefore bool
-	tried        []*federation.Endpoint
-	stale        bool // an idle connection has failed the request, others may be as dead: a firewall has forgotten them
-	excluded     []excludedGroup
-	full         []*route.Group // of shut, those that lacked nothing but room, as other edges said
-	left         *peer          // the edge that broke off
-	avoid        string         // the zone of the first failure
-	retries      int
-	counted      int // of them, those that count
-	unwritten    int // attempts that wrote nothing
-	reloads      int
-	stays        bool           // goes to a lost zone, for want of another
-	inside       *serviceMemory // within whose limit this request is
-	queued       bool           // it waited for a place
-	upload       upload
-	from         string          // the edge that sent it here; empty: a client did
-	ask          peerAsk         // with from
-	failure      *exchange.Error // the last one
-	limit        string          // the setting that ended the last wait; empty: none did
-	headTook     time.Duration   // of the last attempt; only with an access log
+	failedBefore     bool
+	tried            []*federation.Endpoint
+	stale            bool // an idle connection has failed the request, others may be as dead: a firewall has forgotten them
+	excluded         []excludedGroup
+	full             []*route.Group // of shut, those that lacked nothing but room, as other edges said
+	left             *peer          // the edge that broke off
+	avoid            string         // the zone of the first failure
+	retries          int
+	counted          int // of them, those that count
+	unwritten        int // attempts that wrote nothing
+	reloads          int
+	allowDemotedZone bool           // goes to a lost zone, for want of another
+	inside           *serviceMemory // within whose limit this request is
+	queued           bool           // it waited for a place
+	upload           upload
+	from             string          // the edge that sent it here; empty: a client did
+	ask              peerAsk         // with from
+	failure          *exchange.Error // the last one
+	limit            string          // the setting that ended the last wait; empty: none did
+	headTook         time.Duration   // of the last attempt; only with an access log
 
 	remaining    []byte // value of X-RateLimit-Remaining; empty: none
 	retryAfter   time.Duration
@@ -103,7 +103,7 @@ func (c *call) end() {
 	c.series, c.route, c.plan = nil, nil, nil
 	c.decision, c.at = route.Decision{}, candidate{}
 	c.holds, c.reported, c.failedBefore, c.avoid = nil, false, false, ""
-	c.retries, c.counted, c.unwritten, c.reloads, c.stays = 0, 0, 0, 0, false
+	c.retries, c.counted, c.unwritten, c.reloads, c.allowDemotedZone = 0, 0, 0, 0, false
 	c.upload.body = nil
 	c.hashed, c.queued, c.grpc, c.timing = false, false, false, timing{}
 	c.failure, c.refused, c.headTook, c.limit = nil, nil, 0, ""

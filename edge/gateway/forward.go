@@ -128,7 +128,7 @@ func (g *Gateway) pickAgain(c *call, why retryReason) (candidate, bool) {
 	if !ok && why == retryRerouted {
 		// There is nothing but the lost zone.
 		clear(c.tried)
-		c.tried, c.stays = c.tried[:0], true
+		c.tried, c.allowDemotedZone = c.tried[:0], true
 		next, ok = g.pick(c, allLanes)
 	}
 	if !ok {
@@ -249,7 +249,7 @@ func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
 // request may be sent elsewhere while it waits for the candidate's response.
 func (c *call) moveable(to candidate) bool {
 	c.upload.whole = c.complete()
-	return c.upload.whole && idempotent(c.x.Request.Method) && !to.group.Demoted && to.rung != route.RungPanic && !c.stays
+	return c.upload.whole && idempotent(c.x.Request.Method) && !to.group.Demoted && to.rung != route.RungPanic && !c.allowDemotedZone
 }
 
 // settle takes back the cancellation of a request that was moved. Another cause
