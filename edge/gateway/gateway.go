@@ -219,7 +219,7 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 	if !ok {
 		c = g.newCall(x)
 	}
-	defer c.survive()
+	defer c.recoverPanic()
 	g.identify(c)
 	if refusal := g.admit(c); refusal != nil {
 		c.refuse(refusal)
@@ -267,7 +267,7 @@ func (g *Gateway) Done(x *exchange.Exchange, err error) {
 	if !ok {
 		return
 	}
-	defer c.surviveDone()
+	defer c.recoverPanicInDone()
 	now := time.Now()
 	took := now.Sub(x.Start)
 	c.detach(&c.streamEndpoint)

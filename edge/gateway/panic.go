@@ -7,11 +7,11 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// survive is deferred where a request is decided on and forwarded. A panic costs
+// recoverPanic is deferred where a request is decided on and forwarded. A panic costs
 // the one request: it is answered with 500, its places are given back as usual,
 // and the log has the stack. What a transport was doing ends with the exchange.
 // (net/http recovers as well; Envoy dies.)
-func (c *call) survive() {
+func (c *call) recoverPanic() {
 	if c.g.opts.OnPanic == nil {
 		return
 	}
@@ -36,9 +36,9 @@ func (c *call) survive() {
 	}
 }
 
-// surviveDone is deferred where a request is accounted for. What that left
+// recoverPanicInDone is deferred where a request is accounted for. What that left
 // behind is not used again.
-func (c *call) surviveDone() {
+func (c *call) recoverPanicInDone() {
 	if c.g.opts.OnPanic == nil {
 		return
 	}

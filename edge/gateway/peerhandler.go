@@ -81,7 +81,7 @@ func (p PeerHandler) Serve(x *exchange.Exchange) {
 	if !ok {
 		c = g.newCall(x)
 	}
-	defer c.survive()
+	defer c.recoverPanic()
 	h, refused := g.receive(c)
 	if refused == nil {
 		refused = g.serveHop(c, &h)
