@@ -268,7 +268,7 @@ func (g *Gateway) wait(c *call) (candidate, *refusal) {
 			next, how := g.enter(c)
 			return next, c.refusalOf(how)
 		}
-		next, refused, closed := g.line(c, queue)
+		next, refused, closed := g.waitInQueue(c, queue)
 		if !closed {
 			return next, refused
 		}
@@ -276,8 +276,8 @@ func (g *Gateway) wait(c *call) (candidate, *refusal) {
 	}
 }
 
-// line waits in a queue. closed: a new configuration has no such queue.
-func (g *Gateway) line(c *call, queue *admission.Queue) (next candidate, refused *refusal, closed bool) {
+// waitInQueue waits in a queue. closed: a new configuration has no such queue.
+func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, refused *refusal, closed bool) {
 	service := c.route.service.name
 	c.retryAfter = retryIn
 	waiter, err := queue.Join()
