@@ -199,7 +199,7 @@ func (e *endpoint) transport(i *federation.Instance) (Upstream, error) {
 		return *u, nil
 	}
 	if e.shutDown {
-		return nil, errShut
+		return nil, errTransportClosed
 	}
 	u, err := e.g.opts.NewTransport(i)
 	if err != nil {
@@ -246,14 +246,14 @@ func (g *Gateway) closeGone(snap *federation.Snapshot) {
 	}
 	g.upstreamsMu.Unlock()
 	for e, key := range gone {
-		if err := e.shut(); err != nil {
+		if err := e.closeTransport(); err != nil {
 			g.opts.Log.Warn("transport did not close", "endpoint", key.String(), "error", err)
 		}
 	}
 }
 
-// shut closes the transport; what is under way on it ends in its own time.
-func (e *endpoint) shut() error {
+// closeTransport closes the transport; what is under way on it ends in its own time.
+func (e *endpoint) closeTransport() error {
 	e.mu.Lock()
 	e.shutDown = true
 	u := e.upstream.Load()

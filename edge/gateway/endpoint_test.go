@@ -310,7 +310,7 @@ func TestClosedUnderway(t *testing.T) {
 	r.configure(usersConfig(federation.Strict))
 	r.stage(place{"a", "az1", "v1", answering("old")}, place{"b", "az2", "v1", answering("far")})
 	r.send(request{method: "POST"}).expect(t, 200, "old")
-	if err := r.endpoint("a").shut(); err != nil {
+	if err := r.endpoint("a").closeTransport(); err != nil {
 		t.Fatal(err)
 	}
 	r.send(request{method: "POST"}).expect(t, 200, "far")

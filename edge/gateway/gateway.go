@@ -208,7 +208,7 @@ func (g *Gateway) Close() error {
 	g.upstreamsMu.Unlock()
 	errs := g.closePeers()
 	for e := range opened {
-		errs = append(errs, e.shut())
+		errs = append(errs, e.closeTransport())
 	}
 	return errors.Join(errs...)
 }
