@@ -20,7 +20,7 @@ type endpoint struct {
 	tracker  *health.Tracker
 	zone     atomic.Pointer[zone]
 	inFlight load
-	bounds   atomic.Pointer[bounds]   // nil: none
+	limits   atomic.Pointer[limits]   // nil: none
 	upstream atomic.Pointer[Upstream] // nil until the first request
 	refused  atomic.Bool              // no transport can be made
 	mu       sync.Mutex               // makes and shuts the transport
@@ -64,15 +64,15 @@ func (l *load) enter(most int64, upload bool) bool {
 // clients that send slowly always leave some to others.
 func uploadsOf(places int64) int64 { return (places + 1) / 2 }
 
-// bounds are what may be in flight to an endpoint at once. Endpoints that have nothing but
+// limits are what may be in flight to an endpoint at once. Endpoints that have nothing but
 // the same limit share them.
-type bounds struct {
+type limits struct {
 	limit int64 // of this edge's requests; 0: none
 	// capacity is what the instance declares, and bounds the requests of all
 	// edges together, where the instance is of another zone than this edge; 0:
 	// none. Within a zone the balance is the operator's.
-	capacity  int64
-	elsewhere atomic.Int64 // in flight from other edges, as they say
+	capacity   int64
+	otherEdges atomic.Int64 // in flight from other edges, as they say
 	// breaker is nil for none; options are its.
 	breaker *breaker.Breaker
 	options breaker.Options
@@ -108,43 +108,43 @@ func (e *endpoint) Admits() bool {
 
 // admitsIgnoringHealth reports whether nothing but its health is against one more request.
 func (e *endpoint) admitsIgnoringHealth() bool {
-	b := e.bounds.Load()
-	return !e.refused.Load() && (b == nil || e.inFlight.Load() < b.most() && b.allows())
+	b := e.limits.Load()
+	return !e.refused.Load() && (b == nil || e.inFlight.Load() < b.maxRequests() && b.allows())
 }
 
 // takesUploads reports whether there is room for one more upload.
 func (e *endpoint) takesUploads() bool {
-	b := e.bounds.Load()
-	return b == nil || e.inFlight.uploads() < uploadsOf(b.most())
+	b := e.limits.Load()
+	return b == nil || e.inFlight.uploads() < uploadsOf(b.maxRequests())
 }
 
 // admitsIgnoringLimits reports whether nothing but want of room is against one more request.
 func (e *endpoint) admitsIgnoringLimits() bool {
-	b := e.bounds.Load()
+	b := e.limits.Load()
 	return !e.tracker.Ejected() && !e.refused.Load() && (b == nil || b.allows())
 }
 
 // allows reports whether the breaker lets a request pass, and there is a way.
-func (b *bounds) allows() bool {
+func (b *limits) allows() bool {
 	return (b.breaker == nil || b.breaker.Admits()) && (b.peers == nil || b.peers.available())
 }
 
 // peerPool is the passage that leads to the endpoint, nil for none.
 func (e *endpoint) peerPool() *peerPool {
-	if b := e.bounds.Load(); b != nil {
+	if b := e.limits.Load(); b != nil {
 		return b.peers
 	}
 	return nil
 }
 
-// most returns how many requests of this edge are within the limits.
-func (b *bounds) most() int64 {
+// maxRequests returns how many requests of this edge are within the limits.
+func (b *limits) maxRequests() int64 {
 	most := int64(math.MaxInt32)
 	if b.limit > 0 {
 		most = b.limit
 	}
 	if b.capacity > 0 {
-		most = min(most, b.capacity-b.elsewhere.Load())
+		most = min(most, b.capacity-b.otherEdges.Load())
 	}
 	return most
 }
@@ -152,7 +152,7 @@ func (b *bounds) most() int64 {
 // enter counts one more request in flight, unless others took the last place
 // since it was picked. u is its upload, nil if it is none.
 func (e *endpoint) enter(u *upload) (p permit, ok bool) {
-	b := e.bounds.Load()
+	b := e.limits.Load()
 	if b == nil {
 		e.inFlight.Add(1)
 		return p, true
@@ -168,7 +168,7 @@ func (e *endpoint) enter(u *upload) (p permit, ok bool) {
 			return p, false
 		}
 	}
-	if !e.inFlight.enter(b.most(), u != nil) {
+	if !e.inFlight.enter(b.maxRequests(), u != nil) {
 		p.ignore()
 		return permit{}, false
 	}
@@ -276,10 +276,10 @@ type loads struct {
 func (g *Gateway) bind(e *endpoint, i *federation.Instance, policy *Policy, capacity int64, through *peerPool) {
 	limit := g.limitOf(e, i, policy, through)
 	if policy.Breaker == nil && capacity == 0 && through == nil {
-		e.bounds.Store(g.onlyLimit(limit))
+		e.limits.Store(g.onlyLimit(limit))
 		return
 	}
-	old, b := e.bounds.Load(), &bounds{limit: limit, capacity: capacity, peers: through}
+	old, b := e.limits.Load(), &limits{limit: limit, capacity: capacity, peers: through}
 	if through == nil && policy.Breaker != nil {
 		b.options = *policy.Breaker
 	}
@@ -294,15 +294,15 @@ func (g *Gateway) bind(e *endpoint, i *federation.Instance, policy *Policy, capa
 	l := &g.loads
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	b.elsewhere.Store(sumOf(l.byEdge[i.Key]))
-	e.bounds.Store(b)
+	b.otherEdges.Store(sumOf(l.byEdge[i.Key]))
+	e.limits.Store(b)
 }
 
 // onlyLimit returns the bounds of all endpoints that have nothing but this limit. Held
 // under mu.
-func (g *Gateway) onlyLimit(limit int64) *bounds {
+func (g *Gateway) onlyLimit(limit int64) *limits {
 	if limit > 0 && g.limits[limit] == nil {
-		g.limits[limit] = &bounds{limit: limit}
+		g.limits[limit] = &limits{limit: limit}
 	}
 	return g.limits[limit]
 }
@@ -341,13 +341,13 @@ func (c *call) learnLimit(e *endpoint) {
 	}
 	c.tried = c.tried[:len(c.tried)-1]
 	most := int64(carrier.MaxRequests())
-	if b := e.bounds.Load(); b != nil && b.most() <= most {
+	if b := e.limits.Load(); b != nil && b.maxRequests() <= most {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := g.routing.Load().services[c.route.service.name]
-	if b := e.bounds.Load(); s != nil && (b == nil || b.most() > most) {
+	if b := e.limits.Load(); s != nil && (b == nil || b.maxRequests() > most) {
 		g.plan(s)
 	}
 }
@@ -387,8 +387,8 @@ func (g *Gateway) SetLoad(edge string, key federation.Key, inFlight int64) {
 	}
 	if e := snap.Endpoint(key); e != nil {
 		if rt, ok := e.Runtime.(*endpoint); ok {
-			if b := rt.bounds.Load(); b != nil && b.capacity > 0 {
-				b.elsewhere.Store(sumOf(edges))
+			if b := rt.limits.Load(); b != nil && b.capacity > 0 {
+				b.otherEdges.Store(sumOf(edges))
 			}
 		}
 	}

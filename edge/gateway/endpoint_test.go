@@ -51,7 +51,7 @@ func TestMaxRequests(t *testing.T) {
 	r.send(request{method: "GET"}).expect(t, 200, "first") // its place is free again
 	// The twin: without a limit nobody is turned away.
 	r.configure(usersConfig(federation.Strict))
-	if b := r.endpoint("a").bounds.Load(); b != nil && b.most() < 1_000_000 {
+	if b := r.endpoint("a").limits.Load(); b != nil && b.maxRequests() < 1_000_000 {
 		t.Error("a limit that was taken back still holds")
 	}
 }
@@ -350,7 +350,7 @@ func TestSuccessorUnderway(t *testing.T) {
 
 func TestEnterIsExact(t *testing.T) {
 	var e endpoint
-	e.bounds.Store(&bounds{limit: 5})
+	e.limits.Store(&limits{limit: 5})
 	enters := func() bool {
 		_, ok := e.enter(nil)
 		return ok

@@ -168,7 +168,7 @@ type Gateway struct {
 	mu      sync.Mutex
 	config  Config            // mu
 	leaving leaving           // mu
-	limits  map[int64]*bounds // mu; see onlyLimit
+	limits  map[int64]*limits // mu; see onlyLimit
 }
 
 var _ exchange.Handler = (*Gateway)(nil)
@@ -184,7 +184,7 @@ func New(o Options) (*Gateway, error) {
 		zones:   make(map[string]*zone),
 		opened:  make(map[*endpoint]federation.Key),
 		closing: make(map[*endpoint]struct{}),
-		limits:  make(map[int64]*bounds),
+		limits:  make(map[int64]*limits),
 		leaving: leaving{endpoints: make(map[*endpoint]time.Time), routes: make(map[retired]time.Time)},
 	}
 	var err error

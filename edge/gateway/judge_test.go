@@ -26,7 +26,7 @@ func breaking() Config {
 }
 
 // breaker is that of instance a.
-func (r *rig) breaker() *breaker.Breaker { return r.endpoint("a").bounds.Load().breaker }
+func (r *rig) breaker() *breaker.Breaker { return r.endpoint("a").limits.Load().breaker }
 
 func TestBreakerOpensAndCloses(t *testing.T) {
 	reg := prometheus.NewRegistry()
@@ -95,7 +95,7 @@ func TestBreakerOpensAndCloses(t *testing.T) {
 	}
 	// The twin: without the policy nothing is passed over.
 	r.configure(usersConfig(federation.Strict))
-	if r.endpoint("a").bounds.Load() != nil {
+	if r.endpoint("a").limits.Load() != nil {
 		t.Error("bounds without a policy")
 	}
 }

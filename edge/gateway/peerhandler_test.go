@@ -202,7 +202,7 @@ func TestHopsEndHere(t *testing.T) {
 		t.Fatalf("before it moves: %+v", got)
 	}
 	r.settled()
-	r.endpoint("stable").bounds.Store(&bounds{peers: r.gateway.zone("az2").peers})
+	r.endpoint("stable").limits.Store(&limits{peers: r.gateway.zone("az2").peers})
 	if got := r.hop("GET", r.from("")); got.verdict != "not-processed;reason=no-endpoint" || other.asked.Load() != 0 {
 		t.Errorf("%+v, and another edge was asked %d times", got, other.asked.Load())
 	}
