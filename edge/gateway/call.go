@@ -87,7 +87,7 @@ func (g *Gateway) newCall(x *exchange.Exchange) *call {
 	c := &call{g: g, x: x}
 	c.header = func(name string) (string, bool) { return c.x.Request.Header.GetName(name) }
 	x.State = c
-	g.waiting.add(c)
+	g.active.add(c)
 	return c
 }
 

@@ -145,7 +145,7 @@ func (o *Options) setDefaults() {
 type Gateway struct {
 	opts    Options
 	metrics *metrics
-	waiting waiting
+	active  activeRequests
 	loads   loads
 
 	receiving atomic.Int64 // requests that wait for their small bodies

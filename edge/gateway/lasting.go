@@ -99,14 +99,14 @@ func (g *Gateway) endLasting(over overstayed) {
 	if over.endpoints == nil && over.routes == nil {
 		return
 	}
-	if ended := g.waiting.end(over); ended > 0 {
+	if ended := g.active.end(over); ended > 0 {
 		g.metrics.drained.Add(float64(ended))
 		g.opts.Log.Info("tunnels and streams ended: their endpoints or routes are gone", "ended", ended)
 	}
 }
 
 // end cancels what lasts there. It returns how much that was.
-func (w *waiting) end(over overstayed) (ended int) {
+func (w *activeRequests) end(over overstayed) (ended int) {
 	for _, c := range w.list() {
 		e := c.streamEndpoint.Load()
 		if e == nil || !c.streamEndpoint.CompareAndSwap(e, &w.claimed) {
@@ -132,7 +132,7 @@ func (c *call) detach(at *atomic.Pointer[endpoint]) (found bool) {
 		switch e := at.Load(); {
 		case e == nil:
 			return false
-		case e == &c.g.waiting.claimed:
+		case e == &c.g.active.claimed:
 			runtime.Gosched() // for as long as an interruption takes
 		case at.CompareAndSwap(e, nil):
 			return true

@@ -262,7 +262,7 @@ func TestMovedTunnelCloses(t *testing.T) {
 	c := g.newCall(x)
 	upstream.lose = func() {
 		e := c.awaitedEndpoint.Load()
-		if e == nil || !c.awaitedEndpoint.CompareAndSwap(e, &g.waiting.claimed) {
+		if e == nil || !c.awaitedEndpoint.CompareAndSwap(e, &g.active.claimed) {
 			t.Error("the request does not wait")
 		}
 		x.Cancel(exchange.ErrZoneLost)

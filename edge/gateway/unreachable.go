@@ -14,7 +14,7 @@ import (
 // and a zone that is lost has it moved on. (Envoy has
 // close_connections_on_host_health_failure, off by default, without the retry.)
 func (g *Gateway) unreachable(lost func(*endpoint) bool) {
-	g.metrics.moves.Add(float64(g.waiting.move(exchange.ErrUnreachable, lost, (*call).mayLeave)))
+	g.metrics.moves.Add(float64(g.active.reroute(exchange.ErrUnreachable, lost, (*call).mayLeave)))
 }
 
 // mayLeave reports whether a waiting request will be tried elsewhere by the rules

@@ -6,43 +6,43 @@ import (
 	"weak"
 )
 
-// waiting finds the requests that wait for an endpoint's answer, so that those
+// activeRequests finds the requests that wait for an endpoint's answer, so that those
 // in a lost zone, or at an endpoint that nobody reaches, can be moved on.
 // Requests take no lock for it: each state of an exchange is listed once, when
 // it is made, by a weak pointer, and says with an atomic of its own what it
 // waits for. Whoever moves it claims it there, and the request, which takes it
 // back there, waits for a claim under way: a cancellation can never hit the next
 // exchange.
-type waiting struct {
-	mu    sync.Mutex
-	calls []weak.Pointer[call] // mu
-	sweep int                  // mu; the length at which the dead are dropped
+type activeRequests struct {
+	mu       sync.Mutex
+	requests []weak.Pointer[call] // mu
+	sweep    int                  // mu; the length at which the dead are dropped
 	// claimed stands in call.awaits or call.lasts while the call is being moved
 	// or ended.
 	claimed endpoint
 }
 
-func (w *waiting) add(c *call) {
+func (w *activeRequests) add(c *call) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.calls) >= max(w.sweep, 1024) {
-		kept := w.calls[:0]
-		for _, p := range w.calls {
+	if len(w.requests) >= max(w.sweep, 1024) {
+		kept := w.requests[:0]
+		for _, p := range w.requests {
 			if p.Value() != nil {
 				kept = append(kept, p)
 			}
 		}
-		clear(w.calls[len(kept):])
-		w.calls = kept
+		clear(w.requests[len(kept):])
+		w.requests = kept
 		w.sweep = 2 * len(kept)
 	}
-	w.calls = append(w.calls, weak.Make(c))
+	w.requests = append(w.requests, weak.Make(c))
 }
 
-// move cancels, with the given cause, every request that can be tried again and
+// reroute cancels, with the given cause, every request that can be tried again and
 // waits for an endpoint of which lost says so, unless may says no; nil: it never
 // does. It returns how many these are.
-func (w *waiting) move(cause error, lost func(*endpoint) bool, may func(*call) bool) int {
+func (w *activeRequests) reroute(cause error, lost func(*endpoint) bool, may func(*call) bool) int {
 	moved := 0
 	for _, c := range w.list() {
 		if c.move(cause, lost, may) {
@@ -56,11 +56,11 @@ func (c *call) move(cause error, lost func(*endpoint) bool, may func(*call) bool
 	for {
 		e := c.awaitedEndpoint.Load()
 		switch {
-		case e == &c.g.waiting.claimed:
+		case e == &c.g.active.claimed:
 			runtime.Gosched() // whoever has it may give it back
 		case e == nil || !lost(e):
 			return false
-		case c.awaitedEndpoint.CompareAndSwap(e, &c.g.waiting.claimed):
+		case c.awaitedEndpoint.CompareAndSwap(e, &c.g.active.claimed):
 			// While it is claimed it stays as it was when it began to wait.
 			if may != nil && !may(c) {
 				c.awaitedEndpoint.Store(e)
@@ -74,11 +74,11 @@ func (c *call) move(cause error, lost func(*endpoint) bool, may func(*call) bool
 }
 
 // list is all calls there are.
-func (w *waiting) list() []*call {
+func (w *activeRequests) list() []*call {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	calls := make([]*call, 0, len(w.calls))
-	for _, p := range w.calls {
+	calls := make([]*call, 0, len(w.requests))
+	for _, p := range w.requests {
 		if c := p.Value(); c != nil {
 			calls = append(calls, c)
 		}

@@ -81,10 +81,10 @@ func TestMovingRacesWithAnswers(t *testing.T) {
 			default:
 			}
 			for _, lost := range []*zone{g.zone("az1"), g.zone("az2")} {
-				g.waiting.move(exchange.ErrZoneLost, func(e *endpoint) bool { return e.zone.Load() == lost }, nil)
+				g.active.reroute(exchange.ErrZoneLost, func(e *endpoint) bool { return e.zone.Load() == lost }, nil)
 			}
 			// What is claimed and given back goes on as if nothing had been.
-			g.waiting.move(exchange.ErrUnreachable, func(*endpoint) bool { return true }, func(*call) bool { return false })
+			g.active.reroute(exchange.ErrUnreachable, func(*endpoint) bool { return true }, func(*call) bool { return false })
 			runtime.Gosched()
 		}
 	})
@@ -130,7 +130,7 @@ func claimed(t *testing.T, upstream *claimUpstream) (c *call, at *endpoint, serv
 	go func() { g.Serve(x); close(served) }()
 	eventually(t, "the request waits", func() bool { return c.awaitedEndpoint.Load() != nil })
 	at = c.awaitedEndpoint.Load()
-	if !c.awaitedEndpoint.CompareAndSwap(at, &g.waiting.claimed) {
+	if !c.awaitedEndpoint.CompareAndSwap(at, &g.active.claimed) {
 		t.Fatal("not claimed")
 	}
 	return c, at, served
@@ -146,7 +146,7 @@ func TestAnswerWaitsForAClaim(t *testing.T) {
 	for range 1000 {
 		runtime.Gosched()
 	}
-	if c.awaitedEndpoint.Load() != &g.waiting.claimed {
+	if c.awaitedEndpoint.Load() != &g.active.claimed {
 		t.Error("the request went on while it was claimed")
 	}
 	x.Cancel(exchange.ErrZoneLost)
@@ -223,11 +223,11 @@ func TestWaitingForgetsTheDead(t *testing.T) {
 		prepare(x)
 		g.Serve(x)
 		g.Done(x, nil)
-		if len(g.waiting.calls)%1000 == 999 {
+		if len(g.active.requests)%1000 == 999 {
 			runtime.GC()
 		}
 	}
-	if n := len(g.waiting.calls); n > 3000 {
+	if n := len(g.active.requests); n > 3000 {
 		t.Errorf("%d states are listed", n)
 	}
 }
