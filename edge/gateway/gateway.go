@@ -165,10 +165,10 @@ type Gateway struct {
 	closing     map[*endpoint]struct{}       // upstreamsMu; those that the catalog has let go
 
 	// mu orders the changes of plans; requests do not take it.
-	mu      sync.Mutex
-	config  Config            // mu
-	leaving leaving           // mu
-	limits  map[int64]*limits // mu; see onlyLimit
+	mu       sync.Mutex
+	config   Config            // mu
+	draining draining          // mu
+	limits   map[int64]*limits // mu; see onlyLimit
 }
 
 var _ exchange.Handler = (*Gateway)(nil)
@@ -180,12 +180,12 @@ func New(o Options) (*Gateway, error) {
 	}
 	o.setDefaults()
 	g := &Gateway{
-		opts:    o,
-		zones:   make(map[string]*zone),
-		opened:  make(map[*endpoint]federation.Key),
-		closing: make(map[*endpoint]struct{}),
-		limits:  make(map[int64]*limits),
-		leaving: leaving{endpoints: make(map[*endpoint]time.Time), routes: make(map[retired]time.Time)},
+		opts:     o,
+		zones:    make(map[string]*zone),
+		opened:   make(map[*endpoint]federation.Key),
+		closing:  make(map[*endpoint]struct{}),
+		limits:   make(map[int64]*limits),
+		draining: draining{endpoints: make(map[*endpoint]time.Time), routes: make(map[retired]time.Time)},
 	}
 	var err error
 	if g.metrics, err = newMetrics(o.Registerer); err != nil {

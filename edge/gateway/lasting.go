@@ -8,9 +8,9 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// leaving is what tunnels and streams may go on at only for the drain timeout,
+// draining is what tunnels and streams may go on at only for the drain timeout,
 // and since when. Gateway.mu guards it.
-type leaving struct {
+type draining struct {
 	endpoints map[*endpoint]time.Time // those that drain or are gone
 	routes    map[retired]time.Time   // those that the configuration has no more
 }
@@ -18,18 +18,18 @@ type leaving struct {
 // retired is a route as it led to a service.
 type retired struct{ route, service string }
 
-// remembered is for how long beyond the drain timeout a retired route is known:
+// retiredRouteMemory is for how long beyond the drain timeout a retired route is known:
 // a request that had taken it before may only come to last.
-const remembered = 10 * time.Minute
+const retiredRouteMemory = 10 * time.Minute
 
 // setDraining notes since when an endpoint drains. Held under mu.
 func (g *Gateway) setDraining(e *endpoint, draining bool) {
-	_, known := g.leaving.endpoints[e]
+	_, known := g.draining.endpoints[e]
 	switch {
 	case draining && !known:
-		g.leaving.endpoints[e] = g.opts.Now()
+		g.draining.endpoints[e] = g.opts.Now()
 	case !draining && known:
-		delete(g.leaving.endpoints, e)
+		delete(g.draining.endpoints, e)
 	}
 }
 
@@ -40,10 +40,10 @@ func (g *Gateway) setGone(e *endpoint) { g.setDraining(e, true) }
 func (g *Gateway) setRetired(old, next *routing) {
 	now := g.opts.Now()
 	for i := range old.routes {
-		g.leaving.routes[retired{old.routes[i].config.ID, old.routes[i].config.Service}] = now
+		g.draining.routes[retired{old.routes[i].config.ID, old.routes[i].config.Service}] = now
 	}
 	for i := range next.routes {
-		delete(g.leaving.routes, retired{next.routes[i].config.ID, next.routes[i].config.Service})
+		delete(g.draining.routes, retired{next.routes[i].config.ID, next.routes[i].config.Service})
 	}
 }
 
@@ -60,11 +60,11 @@ func (g *Gateway) overstayed(now time.Time) (over overstayed) {
 	timeout := g.opts.DrainTimeout
 	g.upstreamsMu.Lock()
 	defer g.upstreamsMu.Unlock()
-	for e, since := range g.leaving.endpoints {
+	for e, since := range g.draining.endpoints {
 		switch {
 		case e.inFlight.Load() == 0:
 			if e.gone {
-				delete(g.leaving.endpoints, e)
+				delete(g.draining.endpoints, e)
 			}
 		case timeout > 0 && now.Sub(since) >= timeout:
 			if over.endpoints == nil {
@@ -73,15 +73,15 @@ func (g *Gateway) overstayed(now time.Time) (over overstayed) {
 			over.endpoints[e] = true
 		}
 	}
-	for r, since := range g.leaving.routes {
+	for r, since := range g.draining.routes {
 		if timeout > 0 && now.Sub(since) >= timeout {
 			if over.routes == nil {
 				over.routes = make(map[retired]bool)
 			}
 			over.routes[r] = true
 		}
-		if now.Sub(since) >= timeout+remembered {
-			delete(g.leaving.routes, r)
+		if now.Sub(since) >= timeout+retiredRouteMemory {
+			delete(g.draining.routes, r)
 		}
 	}
 	return over

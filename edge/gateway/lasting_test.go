@@ -175,7 +175,7 @@ func TestRetiredRoutesAreDrained(t *testing.T) {
 			}
 			// What is gone for long is forgotten.
 			r.gateway.Refresh(now.Add(time.Hour))
-			if n := len(r.gateway.leaving.routes); n != 0 {
+			if n := len(r.gateway.draining.routes); n != 0 {
 				t.Errorf("%d routes remembered", n)
 			}
 		})
@@ -190,12 +190,12 @@ func TestLeavingIsForgotten(t *testing.T) {
 	i.Draining = true
 	r.register(i)
 	r.gateway.Refresh(time.Now())
-	if n := len(r.gateway.leaving.endpoints); n != 1 {
+	if n := len(r.gateway.draining.endpoints); n != 1 {
 		t.Errorf("%d endpoints leave, want 1", n)
 	}
 	r.register()
 	r.gateway.Refresh(time.Now())
-	if n := len(r.gateway.leaving.endpoints); n != 0 {
+	if n := len(r.gateway.draining.endpoints); n != 0 {
 		t.Errorf("%d endpoints remembered", n)
 	}
 }
