@@ -114,7 +114,7 @@ func (g *Gateway) SetConfig(c Config) error {
 	g.config = c
 	queued := make(map[string]queues, len(old.services))
 	for name, s := range old.services {
-		queued[name] = s.waitingRoom()
+		queued[name] = s.currentQueues()
 	}
 	for _, s := range next.services {
 		g.plan(s)
@@ -126,7 +126,7 @@ func (g *Gateway) SetConfig(c Config) error {
 			s.queues.Store(nil)
 			g.metrics.forget(name)
 		}
-		queued[name].closeBut(s.waitingRoom())
+		queued[name].closeBut(s.currentQueues())
 	}
 	if g.opts.Requests != nil {
 		g.opts.Requests.Forget(next.keeps())

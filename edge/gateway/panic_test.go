@@ -39,7 +39,7 @@ func TestPanicCostsOneRequest(t *testing.T) {
 	for n := range 2 {
 		go func() { got <- r.ask("GET", "/", "X-Request-ID: mine") }()
 		eventually(t, "it is where it belongs", func() bool {
-			return service.waitingRoom().of("baseline").byKind[kindPlain].Waiting() == int64(n) && service.inFlight.Int64.Load() == 1
+			return service.currentQueues().of("baseline").byKind[kindPlain].Waiting() == int64(n) && service.inFlight.Int64.Load() == 1
 		})
 	}
 	armed.Store(true)
@@ -47,7 +47,7 @@ func TestPanicCostsOneRequest(t *testing.T) {
 	if a, b := (<-got).StatusCode, (<-got).StatusCode; a+b != 200+500 {
 		t.Fatalf("got %d and %d", a, b)
 	}
-	if n := service.waitingRoom().of("baseline").byKind[kindPlain].Waiting(); n != 0 {
+	if n := service.currentQueues().of("baseline").byKind[kindPlain].Waiting(); n != 0 {
 		t.Fatalf("%d wait", n)
 	}
 	// One at its endpoint's choice, one at its very beginning.

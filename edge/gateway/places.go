@@ -69,8 +69,8 @@ func (q queues) of(subset string) *subsetQueues {
 	return nil
 }
 
-// waitingRoom returns the queues that a service has now; nil: none.
-func (m *serviceMemory) waitingRoom() queues {
+// currentQueues returns the queues that a service has now; nil: none.
+func (m *serviceMemory) currentQueues() queues {
 	if q := m.queues.Load(); q != nil {
 		return *q
 	}
@@ -82,7 +82,7 @@ func (m *serviceMemory) freed(at *endpoint) {
 	if m.waiting.Load() == 0 {
 		return
 	}
-	for _, q := range m.waitingRoom() {
+	for _, q := range m.currentQueues() {
 		for k, queue := range q.byKind {
 			if kind(k)&kindUpload == 0 || at == nil || at.takesUploads() {
 				queue.Freed()
@@ -93,7 +93,7 @@ func (m *serviceMemory) freed(at *endpoint) {
 
 // stirred tells those who wait that any number of places may have come.
 func (m *serviceMemory) stirred() {
-	for _, q := range m.waitingRoom() {
+	for _, q := range m.currentQueues() {
 		for _, queue := range q.byKind {
 			queue.Changed()
 		}
@@ -102,7 +102,7 @@ func (m *serviceMemory) stirred() {
 
 // setPlaces brings the queues up to date. Held under Gateway.mu.
 func (s *service) setPlaces(plan *servicePlan, policy *Policy) {
-	old := s.waitingRoom()
+	old := s.currentQueues()
 	var next queues
 	if policy.Queue.Size > 0 {
 		next = make(queues, 0, len(plan.Lanes))
@@ -240,7 +240,7 @@ func (c *call) queue() *admission.Queue {
 	if lane == nil {
 		lane = c.decision.Lane
 	}
-	q := c.route.service.waitingRoom().of(lane.Subset)
+	q := c.route.service.currentQueues().of(lane.Subset)
 	if q == nil {
 		return nil
 	}

@@ -77,7 +77,7 @@ func TestQueue(t *testing.T) {
 			waits, open := gate("served")
 			r.stage(place{"a", "az1", "v1", waits})
 			queue := func() *admission.Queue {
-				return r.gateway.routing.Load().services["users"].waitingRoom().of("baseline").byKind[kindPlain]
+				return r.gateway.routing.Load().services["users"].currentQueues().of("baseline").byKind[kindPlain]
 			}
 			got := make(chan answer, 3)
 			for n := range 3 {
@@ -130,7 +130,7 @@ func TestQueueEnds(t *testing.T) {
 	r.configure(limited(Policy{MaxRequests: 1, Queue: admission.Options{Size: 5, Wait: time.Minute}}))
 	waits, open := gate("slow")
 	origins := r.stage(place{"a", "az1", "v1", waits})
-	queue := r.gateway.routing.Load().services["users"].waitingRoom().of("baseline").byKind[kindPlain]
+	queue := r.gateway.routing.Load().services["users"].currentQueues().of("baseline").byKind[kindPlain]
 	got := make(chan answer, 2)
 	go func() { got <- r.send(request{method: "GET"}) }()
 	eventually(t, "it is upstream", func() bool { return r.gateway.inFlight() == 1 })
@@ -163,7 +163,7 @@ func TestQueuesOfSubsets(t *testing.T) {
 		go func() { got <- r.send(request{method: "GET", tag: "v2-beta"}) }()
 	}
 	service := r.gateway.routing.Load().services["users"]
-	eventually(t, "one canary waits", func() bool { return service.waitingRoom().of("v2-beta").byKind[kindPlain].Waiting() == 1 })
+	eventually(t, "one canary waits", func() bool { return service.currentQueues().of("v2-beta").byKind[kindPlain].Waiting() == 1 })
 	r.send(request{method: "GET"}).expect(t, 200, "baseline")
 	close(open)
 	for range 2 {
@@ -178,7 +178,7 @@ func TestQueueIsFair(t *testing.T) {
 	r.stage(place{"a", "az1", "v1", answering("ok")})
 	service := r.gateway.routing.Load().services["users"]
 	service.waiting.Add(1)
-	waiter, err := service.waitingRoom().of("baseline").byKind[kindPlain].Join()
+	waiter, err := service.currentQueues().of("baseline").byKind[kindPlain].Join()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ func TestQueueBehindBothLimits(t *testing.T) {
 	for n := range 2 {
 		go func() { got <- r.send(request{method: "GET"}) }()
 		eventually(t, "it is where it belongs", func() bool {
-			return service.waitingRoom().of("baseline").byKind[kindPlain].Waiting() == int64(n) && service.inFlight.Int64.Load() == 1
+			return service.currentQueues().of("baseline").byKind[kindPlain].Waiting() == int64(n) && service.inFlight.Int64.Load() == 1
 		})
 	}
 	close(open)
@@ -220,7 +220,7 @@ func TestQueueOutlastsTheBalance(t *testing.T) {
 	r.configure(limited(policy))
 	waits, open := gate("served")
 	r.stage(place{"a", "az1", "v1", waits})
-	queue := r.gateway.routing.Load().services["users"].waitingRoom().of("baseline").byKind[kindPlain]
+	queue := r.gateway.routing.Load().services["users"].currentQueues().of("baseline").byKind[kindPlain]
 	got := make(chan answer, 2)
 	for n := range 2 {
 		go func() { got <- r.send(request{method: "GET"}) }()
@@ -251,7 +251,7 @@ func TestBusyCanary(t *testing.T) {
 		for n := range cap(got) {
 			go func() { got <- r.send(request{method: "GET", tag: "v2-beta"}) }()
 			eventually(t, "it is where it belongs", func() bool {
-				return r.endpoint("canary").InFlight() == 1 && service.waitingRoom().of("v2-beta").byKind[kindPlain].Waiting() == int64(n)
+				return r.endpoint("canary").InFlight() == 1 && service.currentQueues().of("v2-beta").byKind[kindPlain].Waiting() == int64(n)
 			})
 		}
 		r.send(request{method: "GET", tag: "v2-beta"}).expect(t, 503, "queue-full")
@@ -284,7 +284,7 @@ func TestDeadCanaryIsNotAwaited(t *testing.T) {
 	for n := range cap(got) {
 		go func() { got <- r.send(request{method: "POST", tag: "v2-beta"}) }()
 		eventually(t, "it is where it belongs", func() bool {
-			return r.endpoint("stable").InFlight() == 1 && service.waitingRoom().of("baseline").byKind[kindRetry].Waiting() == int64(n)
+			return r.endpoint("stable").InFlight() == 1 && service.currentQueues().of("baseline").byKind[kindRetry].Waiting() == int64(n)
 		})
 	}
 	close(open)
@@ -325,7 +325,7 @@ func TestQueueIsRemoved(t *testing.T) {
 			r.configure(with)
 			waits, open := gate("canary")
 			r.stage(place{"canary", "az1", "v2", waits}, place{"stable", "az1", "v1", answering("stable")})
-			queue := r.gateway.routing.Load().services["users"].waitingRoom().of("v2-beta").byKind[kindPlain]
+			queue := r.gateway.routing.Load().services["users"].currentQueues().of("v2-beta").byKind[kindPlain]
 			got := make(chan answer, 3)
 			for n := range cap(got) {
 				go func() { got <- r.send(request{method: "GET", tag: "v2-beta"}) }()
@@ -356,7 +356,7 @@ func TestHopsWait(t *testing.T) {
 	r.configure(limited(Policy{MaxRequests: 1, Queue: admission.Options{Size: 2, Wait: time.Minute}}))
 	waits, open := gate("here")
 	r.stage(place{"canary", "az1", "v2", waits}, place{"far", "az3", "v2", answering("there")})
-	queue := r.gateway.routing.Load().services["users"].waitingRoom().of("v2-beta").byKind[kindPeer]
+	queue := r.gateway.routing.Load().services["users"].currentQueues().of("v2-beta").byKind[kindPeer]
 	got := make(chan hopped, 2)
 	for n := range cap(got) {
 		go func() { got <- r.hop("GET", r.from("v2-beta", func(h *hop) { h.waits = true })) }()
@@ -423,7 +423,7 @@ func TestBusyCanaryUnderLoad(t *testing.T) {
 func TestWaitersBlockNobody(t *testing.T) {
 	long := admission.Options{Size: 100, Wait: time.Minute}
 	waiting := func(r *rig, k kind) {
-		queue := r.gateway.routing.Load().services["users"].waitingRoom().of("baseline").byKind[k]
+		queue := r.gateway.routing.Load().services["users"].currentQueues().of("baseline").byKind[k]
 		eventually(t, "it waits", func() bool { return queue.Waiting() == 1 })
 	}
 	t.Run("a retry", func(t *testing.T) {

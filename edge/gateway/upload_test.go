@@ -72,7 +72,7 @@ func uploadsLeaveRoom(t *testing.T, policy Policy, places int) {
 		served.Add(1)
 		_, _ = io.WriteString(w, "ok")
 	})
-	queues := r.gateway.routing.Load().services["users"].waitingRoom().of("baseline")
+	queues := r.gateway.routing.Load().services["users"].currentQueues().of("baseline")
 	var uploads []*client
 	for n := range places {
 		c := r.dial()
