@@ -39,7 +39,7 @@ type peer struct {
 	// asEndpoint takes an endpoint's place in what says where a request waits or
 	// lasts, and counts the requests that wait for this edge.
 	asEndpoint endpoint
-	doubtful   atomic.Bool // gossip suspects it, or has never met it
+	suspected  atomic.Bool // gossip suspects it, or has never met it
 	gone       atomic.Bool // it is not sent to any more
 
 	mu           sync.Mutex                // orders the changes of what follows, but for those of next
@@ -99,7 +99,7 @@ func (q *peer) roundTrip(x *exchange.Exchange) error {
 }
 
 func (q *peer) before(other *peer) bool {
-	if doubtful := q.doubtful.Load(); doubtful != other.doubtful.Load() {
+	if doubtful := q.suspected.Load(); doubtful != other.suspected.Load() {
 		return !doubtful
 	}
 	return q.asEndpoint.inFlight.Load() < other.asEndpoint.inFlight.Load()
@@ -164,7 +164,7 @@ func (g *Gateway) SetPeer(edge federation.Edge, gone bool) {
 	old := before[edge.ID]
 	sent := !gone && edge.Peer != "" && mayLive(edge.Status) && g.zone(edge.Zone).peers != nil
 	if old != nil && !gone && old.sent == sent && (!sent || old.same(&edge)) {
-		old.doubtful.Store(edge.Status != federation.EdgeAlive)
+		old.suspected.Store(edge.Status != federation.EdgeAlive)
 		g.peersMu.Unlock()
 		return
 	}
@@ -213,7 +213,7 @@ func (g *Gateway) newPeer(edge federation.Edge, sent bool) *peer {
 	q := &peer{edge: edge, sent: sent}
 	q.asEndpoint.g = g
 	q.asEndpoint.zone.Store(g.zone(edge.Zone))
-	q.doubtful.Store(edge.Status != federation.EdgeAlive)
+	q.suspected.Store(edge.Status != federation.EdgeAlive)
 	if !sent {
 		return q
 	}

@@ -323,9 +323,9 @@ func TestDoorsOfEdges(t *testing.T) {
 				t.Errorf("%s: the wrong edge", what)
 			}
 		}
-		b.doubtful.Store(true)
+		b.suspected.Store(true)
 		expect("b is doubtful", a)
-		b.doubtful.Store(false)
+		b.suspected.Store(false)
 		a.asEndpoint.inFlight.Store(1)
 		expect("b is less busy", b)
 		a.asEndpoint.inFlight.Store(0)
