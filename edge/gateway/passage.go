@@ -132,8 +132,8 @@ func (q *peer) failed(now time.Time) (ejected bool) {
 // isAt reports whether what waits at e waits for this edge.
 func (q *peer) isAt(e *endpoint) bool { return e == &q.asEndpoint }
 
-// worked notes that it answered.
-func (q *peer) worked() {
+// succeeded notes that it answered.
+func (q *peer) succeeded() {
 	if q.failures.Load() == 0 && q.ejectedUntil.Load() == nil {
 		return
 	}

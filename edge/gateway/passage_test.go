@@ -356,7 +356,7 @@ func TestDoorsOfEdges(t *testing.T) {
 		expect("the second pause is longer", b)
 		time.Sleep(peerPause)
 		expect("second trial", a)
-		a.worked()
+		a.succeeded()
 		expect("a is well again", a)
 		for range 100 {
 			b.failed(time.Now())
@@ -438,12 +438,12 @@ func TestFailureAndResponseAtOnce(t *testing.T) {
 			for range n % 16 {
 				_ = peers[n].failures.Load()
 			}
-			peers[n].worked()
+			peers[n].succeeded()
 		}
 	})
 	both.Wait()
 	for n := range peers {
-		if peers[n].worked(); peers[n].ejectedUntil.Load() != nil {
+		if peers[n].succeeded(); peers[n].ejectedUntil.Load() != nil {
 			t.Fatal("an edge that responds gets one request per second")
 		}
 	}

@@ -263,7 +263,7 @@ func (g *Gateway) unreached(c *call, q *peer, failure *exchange.Error) *exchange
 // answered takes the other edge's word on what became of the request.
 func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
 	x := c.x
-	q.worked()
+	q.succeeded()
 	text, _ := x.Response.Header.Get(exchange.FieldXGrayHop)
 	v, ok := parseVerdict(text)
 	status := x.Response.Status
