@@ -42,9 +42,9 @@ func (l *load) Load() int64 { return l.Int64.Load() % oneUpload }
 // uploads returns how many of them are uploads.
 func (l *load) uploads() int64 { return l.Int64.Load() / oneUpload }
 
-// enter counts one more request, if there are fewer than most. It never counts, not even
+// acquire counts one more request, if there are fewer than most. It never counts, not even
 // for a moment, what does not get in: whoever waits for a place could look just then.
-func (l *load) enter(most int64, upload bool) bool {
+func (l *load) acquire(most int64, upload bool) bool {
 	one := int64(1)
 	if upload {
 		one += oneUpload
@@ -149,9 +149,9 @@ func (b *limits) maxRequests() int64 {
 	return most
 }
 
-// enter counts one more request in flight, unless others took the last place
+// acquire counts one more request in flight, unless others took the last place
 // since it was picked. u is its upload, nil if it is none.
-func (e *endpoint) enter(u *upload) (p permit, ok bool) {
+func (e *endpoint) acquire(u *upload) (p permit, ok bool) {
 	b := e.limits.Load()
 	if b == nil {
 		e.inFlight.Add(1)
@@ -168,7 +168,7 @@ func (e *endpoint) enter(u *upload) (p permit, ok bool) {
 			return p, false
 		}
 	}
-	if !e.inFlight.enter(b.maxRequests(), u != nil) {
+	if !e.inFlight.acquire(b.maxRequests(), u != nil) {
 		p.ignore()
 		return permit{}, false
 	}
@@ -179,8 +179,8 @@ func (e *endpoint) enter(u *upload) (p permit, ok bool) {
 	return p, true
 }
 
-// leave gives the place back.
-func (e *endpoint) leave(p permit) {
+// release gives the place back.
+func (e *endpoint) release(p permit) {
 	p.ignore()
 	e.inFlight.Add(-1)
 	if p.upload != nil {

@@ -352,7 +352,7 @@ func TestEnterIsExact(t *testing.T) {
 	var e endpoint
 	e.limits.Store(&limits{limit: 5})
 	enters := func() bool {
-		_, ok := e.enter(nil)
+		_, ok := e.acquire(nil)
 		return ok
 	}
 	var entered atomic.Int64
@@ -376,7 +376,7 @@ func TestEnterIsExact(t *testing.T) {
 	if entered.Load() != 5 {
 		t.Errorf("%d places, want 5", entered.Load())
 	}
-	e.leave(permit{})
+	e.release(permit{})
 	if !enters() || enters() {
 		t.Error("a place that is free again is to be had once")
 	}
@@ -432,7 +432,7 @@ func TestLoadNeverCountsWhoDoesNotGetIn(t *testing.T) {
 	for range 4 {
 		done.Go(func() {
 			for range 500_000 {
-				if !l.enter(1, false) {
+				if !l.acquire(1, false) {
 					continue
 				}
 				for range 3 {

@@ -108,7 +108,7 @@ func (g *Gateway) pick(c *call, in lanes) (candidate, bool) {
 		}
 		c.tried = append(c.tried, next.endpoint)
 		var entered bool
-		if next.permit, entered = next.endpoint.Runtime.(*endpoint).enter(c.asUpload()); entered {
+		if next.permit, entered = next.endpoint.Runtime.(*endpoint).acquire(c.asUpload()); entered {
 			c.tried = append(c.tried[:w.failed], next.endpoint)
 			return next, true
 		}

@@ -43,7 +43,7 @@ func (p permit) ignore() {
 func (c *call) leave() {
 	e := c.holds
 	c.holds = nil
-	e.leave(c.at.permit)
+	e.release(c.at.permit)
 	c.route.service.freed(e)
 }
 

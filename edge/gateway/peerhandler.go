@@ -282,12 +282,12 @@ func (g *Gateway) pickHere(c *call) (candidate, bool) {
 			continue
 		}
 		var entered bool
-		if to.permit, entered = rt.enter(c.asUpload()); entered {
+		if to.permit, entered = rt.acquire(c.asUpload()); entered {
 			if to.permit.peer == nil {
 				c.tried = append(c.tried[:failed], to.endpoint)
 				return to, true
 			}
-			rt.leave(to.permit) // its instance has just moved to another zone
+			rt.release(to.permit) // its instance has just moved to another zone
 		}
 	}
 }

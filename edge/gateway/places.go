@@ -182,7 +182,7 @@ func (g *Gateway) enter(c *call) (candidate, entry) {
 	s := c.route.service
 	if c.plan.most > 0 {
 		u := c.asUpload()
-		if !s.inFlight.enter(c.plan.most, u != nil) {
+		if !s.inFlight.acquire(c.plan.most, u != nil) {
 			return candidate{}, serviceFull
 		}
 		c.inside = s.serviceMemory
