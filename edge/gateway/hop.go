@@ -201,9 +201,9 @@ const (
 	hopFailed       = "failed"        // some of it may have reached an endpoint
 )
 
-// verdict is what such an answer says.
-type verdict struct {
-	what     string
+// hopResult is what such an answer says.
+type hopResult struct {
+	outcome  string
 	instance string // that was tried last
 	reason   string // of not-processed
 	full     bool   // of not-processed: the endpoints lacked nothing but room
@@ -215,8 +215,8 @@ type verdict struct {
 }
 
 // append writes the field's value.
-func (v *verdict) append(b []byte) []byte {
-	b = append(b, v.what...)
+func (v *hopResult) append(b []byte) []byte {
+	b = append(b, v.outcome...)
 	for _, pair := range [...]struct{ name, value string }{{"instance", v.instance}, {"reason", v.reason}} {
 		if pair.value != "" {
 			b = append(append(append(append(b, ';'), pair.name...), '='), pair.value...)
@@ -236,9 +236,9 @@ func (v *verdict) append(b []byte) []byte {
 	return b
 }
 
-// parseVerdict reads the field's value; unknown names are skipped.
-func parseVerdict(text string) (v verdict, ok bool) {
-	v.what, text, _ = strings.Cut(text, ";")
+// parseHopResult reads the field's value; unknown names are skipped.
+func parseHopResult(text string) (v hopResult, ok bool) {
+	v.outcome, text, _ = strings.Cut(text, ";")
 	for text != "" {
 		var pair string
 		pair, text, _ = strings.Cut(text, ";")
@@ -263,5 +263,5 @@ func parseVerdict(text string) (v verdict, ok bool) {
 			v.gateway = value == "1"
 		}
 	}
-	return v, v.what == hopServed || v.what == hopNotProcessed || v.what == hopFailed
+	return v, v.outcome == hopServed || v.outcome == hopNotProcessed || v.outcome == hopFailed
 }

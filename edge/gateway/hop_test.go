@@ -86,23 +86,23 @@ func TestMalformedHops(t *testing.T) {
 }
 
 func TestVerdictsComeBackAsTheyWere(t *testing.T) {
-	for _, want := range []verdict{
-		{what: hopServed, instance: "u-1"},
-		{what: hopNotProcessed, reason: "no-endpoint"},
-		{what: hopNotProcessed, reason: "not-reached", tried: 2},
-		{what: hopFailed, instance: "u-1", timeout: true, retrySame: true, gateway: true},
+	for _, want := range []hopResult{
+		{outcome: hopServed, instance: "u-1"},
+		{outcome: hopNotProcessed, reason: "no-endpoint"},
+		{outcome: hopNotProcessed, reason: "not-reached", tried: 2},
+		{outcome: hopFailed, instance: "u-1", timeout: true, retrySame: true, gateway: true},
 	} {
-		if got, ok := parseVerdict(string(want.append(nil))); !ok || got != want {
+		if got, ok := parseHopResult(string(want.append(nil))); !ok || got != want {
 			t.Errorf("%+v, %t, want %+v", got, ok, want)
 		}
 	}
 	for text, tried := range map[string]int{"1": 1, "9999": maxUnsent, "-1": 0, "x": 0, "99999999999999999999": 0} {
-		if got, ok := parseVerdict("not-processed;tried=" + text); !ok || got.tried != tried {
+		if got, ok := parseHopResult("not-processed;tried=" + text); !ok || got.tried != tried {
 			t.Errorf("tried %q: %+v, %t", text, got, ok)
 		}
 	}
 	for _, text := range []string{"", "other", ";served", "Served", "served "} {
-		if got, ok := parseVerdict(text); ok {
+		if got, ok := parseHopResult(text); ok {
 			t.Errorf("%q is taken for %+v", text, got)
 		}
 	}
@@ -123,7 +123,7 @@ func FuzzParseHop(f *testing.F) {
 		if !ok || !reflect.DeepEqual(again, got) {
 			t.Errorf("%q is %+v, and then %+v, %t", text, got, again, ok)
 		}
-		if _, ok := parseVerdict(text); ok {
+		if _, ok := parseHopResult(text); ok {
 			t.Errorf("%q is both", text)
 		}
 	})

@@ -225,7 +225,7 @@ func (g *Gateway) serveHop(c *call, h *hop) *refusal {
 	for {
 		failure := g.attempt(c, next)
 		if failure == nil {
-			g.verdict(c, &verdict{what: hopServed, instance: c.at.endpoint.ID})
+			g.verdict(c, &hopResult{outcome: hopServed, instance: c.at.endpoint.ID})
 			return nil
 		}
 		if failure.Wrote || failure.Fault == exchange.FaultClient || c.x.Cause() != nil {
@@ -293,11 +293,11 @@ func (g *Gateway) pickHere(c *call) (candidate, bool) {
 }
 
 // verdict tells the other edge what became of the request.
-func (g *Gateway) verdict(c *call, v *verdict) {
+func (g *Gateway) verdict(c *call, v *hopResult) {
 	if g.peersByID()[c.from] == nil {
-		g.metrics.received.WithLabelValues("unknown", v.what).Inc()
+		g.metrics.received.WithLabelValues("unknown", v.outcome).Inc()
 	} else {
-		g.countEdge(g.metrics.received, c.from, v.what)
+		g.countEdge(g.metrics.received, c.from, v.outcome)
 	}
 	start := len(c.text)
 	c.text = v.append(c.text)
@@ -311,7 +311,7 @@ func (c *call) notProcessed(r *refusal) {
 	c.leaveService()
 	c.refused, c.plan, c.at = r, nil, candidate{}
 	c.x.Response.Status = r.status
-	c.g.verdict(c, &verdict{what: hopNotProcessed, reason: r.reason, full: r.isFull(), tried: min(c.unwritten, maxUnsent)})
+	c.g.verdict(c, &hopResult{outcome: hopNotProcessed, reason: r.reason, full: r.isFull(), tried: min(c.unwritten, maxUnsent)})
 }
 
 // failHop answers that the attempt failed behind its first byte.
@@ -323,8 +323,8 @@ func (g *Gateway) failHop(c *call, failure *exchange.Error) {
 	case failure.Timeout:
 		c.refused = &refuseTimeout
 	}
-	v := verdict{
-		what: hopFailed, timeout: failure.Timeout, retrySame: failure.RetrySame, gateway: failure.Fault != exchange.FaultUpstream,
+	v := hopResult{
+		outcome: hopFailed, timeout: failure.Timeout, retrySame: failure.RetrySame, gateway: failure.Fault != exchange.FaultUpstream,
 	}
 	if e := c.at.endpoint; e != nil {
 		v.instance = e.ID

@@ -265,9 +265,9 @@ func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
 	x := c.x
 	q.succeeded()
 	text, _ := x.Response.Header.Get(exchange.FieldXGrayHop)
-	v, ok := parseVerdict(text)
+	v, ok := parseHopResult(text)
 	status := x.Response.Status
-	if ok && v.what == hopServed {
+	if ok && v.outcome == hopServed {
 		g.sent(q, hopServed)
 		x.Response.Header.Del(exchange.FieldXGrayHop)
 		c.reported = true // to the other edge's trackers
@@ -281,7 +281,7 @@ func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
 		Phase: exchange.PhaseAwait, Fault: exchange.FaultUpstream, Timeout: v.timeout, Reused: v.retrySame, RetrySame: v.retrySame, Wrote: true,
 	}
 	switch {
-	case ok && v.what == hopNotProcessed:
+	case ok && v.outcome == hopNotProcessed:
 		failure.Phase, failure.Fault = exchange.PhaseConnect, exchange.FaultGateway
 		failure.Err = fmt.Errorf("edge %s: %w: %s", q.edge.ID, errNotProcessed, v.reason)
 		c.unwritten += max(v.tried-1, 0) // beside this attempt itself
