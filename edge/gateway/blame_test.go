@@ -210,10 +210,10 @@ func TestWholeUploadIsNoStall(t *testing.T) {
 		if c.x.Request.Body = body; !whole {
 			_, _ = body.Next()
 		}
-		if got := c.note(&exchange.Error{Phase: exchange.PhaseAwait, Fault: exchange.FaultUpstream, Timeout: true}); got.Fault != fault {
+		if got := c.noteFailure(&exchange.Error{Phase: exchange.PhaseAwait, Fault: exchange.FaultUpstream, Timeout: true}); got.Fault != fault {
 			t.Errorf("whole %v: %v", whole, got)
 		}
-		if got := c.note(&exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultUpstream, Timeout: true}); got.Fault != exchange.FaultUpstream {
+		if got := c.noteFailure(&exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultUpstream, Timeout: true}); got.Fault != exchange.FaultUpstream {
 			t.Errorf("whole %v: %v", whole, got)
 		}
 	}

@@ -219,7 +219,7 @@ func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
 		return c.fail(c.settle())
 	}
 	if err != nil {
-		failure, now := c.note(err), time.Now()
+		failure, now := c.noteFailure(err), time.Now()
 		o := c.outcomeOf(failure, false, now)
 		c.learn(o.evidence(), failure, now)
 		c.drop()
@@ -275,13 +275,13 @@ func (c *call) settle() *exchange.Error {
 
 // fail ends an attempt that failed through no fault of the endpoint.
 func (c *call) fail(err error) *exchange.Error {
-	failure := c.note(err)
+	failure := c.noteFailure(err)
 	c.drop()
 	return failure
 }
 
-// note notes why an attempt failed.
-func (c *call) note(err error) *exchange.Error {
+// noteFailure notes why an attempt failed.
+func (c *call) noteFailure(err error) *exchange.Error {
 	failure := exchange.AsError(err)
 	if c.stalled(failure) {
 		failure.Fault, failure.Status = exchange.FaultClient, 408

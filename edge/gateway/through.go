@@ -127,7 +127,7 @@ func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
 	x, q := c.x, c.at.permit.peer
 	moveable := c.moveable(to)
 	if moveable && c.awaitPeer(q) {
-		return c.note(c.settle())
+		return c.noteFailure(c.settle())
 	}
 	c.startAttempt()
 	x.Request.Header.Set(exchange.FieldXGrayHop, c.hopValue(to, tries))
@@ -138,10 +138,10 @@ func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
 	x.Request.Header.Del(exchange.FieldXGrayHop)
 	if moveable && c.arrive() {
 		g.sent(q, "moved")
-		return c.note(c.settle())
+		return c.noteFailure(c.settle())
 	}
 	if err != nil {
-		return g.unreached(c, q, c.note(err))
+		return g.unreached(c, q, c.noteFailure(err))
 	}
 	return g.answered(c, q, to)
 }
@@ -313,7 +313,7 @@ func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
 		g.sent(q, hopFailed)
 	}
 	x.Response.Reset()
-	return c.note(failure)
+	return c.noteFailure(failure)
 }
 
 // metInstance puts the instance that the other edge took in the place of the one

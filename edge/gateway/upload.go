@@ -55,7 +55,7 @@ func (c *call) receiveBody() (waited bool, _ *refusal) {
 		return false, nil
 	}
 	if err := body.Receive(); err != nil {
-		return true, c.conclude(c.note(err))
+		return true, c.conclude(c.noteFailure(err))
 	}
 	if c.complete() && !c.requestDeadline.IsZero() {
 		c.requestDeadline = time.Now().Add(c.route.total)
