@@ -11,8 +11,8 @@ import (
 	"github.com/grayfed/grayfed/edge/observe"
 )
 
-// refusal is an answer of the edge's own.
-type refusal struct {
+// localReply is an answer of the edge's own.
+type localReply struct {
 	status int
 	// reason is for programs; empty: that of the release decision.
 	reason string
@@ -21,28 +21,28 @@ type refusal struct {
 
 // The edge's own answers.
 var (
-	refusePath    = refusal{400, "malformed-path", "the path has no single meaning"}
-	refuseRewrite = refusal{400, "malformed-rewrite", "the path has no normal form behind the rewrite of its route"}
-	refuseTag     = refusal{400, "malformed-tag", "x-release-tag is repeated or not 1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit"}
-	refuseNoRoute = refusal{404, "no-route", "no route takes this request"}
-	refuseMethod  = refusal{405, "method-not-allowed", "routes take this path, but not with this method"}
-	refuseRate    = refusal{429, "rate-limited", "the rate limit of the route is reached"}
+	replyPath    = localReply{400, "malformed-path", "the path has no single meaning"}
+	replyRewrite = localReply{400, "malformed-rewrite", "the path has no normal form behind the rewrite of its route"}
+	replyTag     = localReply{400, "malformed-tag", "x-release-tag is repeated or not 1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit"}
+	replyNoRoute = localReply{404, "no-route", "no route takes this request"}
+	replyMethod  = localReply{405, "method-not-allowed", "routes take this path, but not with this method"}
+	replyRate    = localReply{429, "rate-limited", "the rate limit of the route is reached"}
 
-	refuseUnusable = refusal{503, "", "no endpoint that may answer this request is usable"}
-	refuseClosing  = refusal{503, "interrupted", "the gateway gave the request up"}
-	refuseBusy     = refusal{503, "connection-limit", "all connections to the endpoints are in use (upstream.max_connections)"}
-	refuseConnect  = refusal{502, "connect-failed", "no endpoint could be reached"}
-	refuseBroken   = refusal{502, "upstream-failed", "the endpoint broke off, or its answer was malformed"}
-	refuseTimeout  = refusal{504, "upstream-timeout", "the endpoint did not answer in time"}
+	replyUnusable = localReply{503, "", "no endpoint that may answer this request is usable"}
+	replyClosing  = localReply{503, "interrupted", "the gateway gave the request up"}
+	replyBusy     = localReply{503, "connection-limit", "all connections to the endpoints are in use (upstream.max_connections)"}
+	replyConnect  = localReply{502, "connect-failed", "no endpoint could be reached"}
+	replyBroken   = localReply{502, "upstream-failed", "the endpoint broke off, or its answer was malformed"}
+	replyTimeout  = localReply{504, "upstream-timeout", "the endpoint did not answer in time"}
 
-	refuseUpgrade = refusal{501, "upgrade-unsupported", "the endpoint does not switch to this protocol on its HTTP/2 connections"}
+	replyUpgrade = localReply{501, "upgrade-unsupported", "the endpoint does not switch to this protocol on its HTTP/2 connections"}
 
-	refusePanic = refusal{500, "gateway-failed", "the gateway failed over this request"}
+	replyPanic = localReply{500, "gateway-failed", "the gateway failed over this request"}
 
-	refuseBody = refusal{400, "malformed-body", "the body is malformed or incomplete"}
-	refuseSlow = refusal{408, "body-timeout", "the body did not arrive in time"}
-	// refuseGone is seen by nobody but the access log: nginx's number.
-	refuseGone = refusal{499, "client-gone", "the client went away"}
+	replyBody = localReply{400, "malformed-body", "the body is malformed or incomplete"}
+	replySlow = localReply{408, "body-timeout", "the body did not arrive in time"}
+	// replyGone is seen by nobody but the access log: nginx's number.
+	replyGone = localReply{499, "client-gone", "the client went away"}
 )
 
 // retryIn is what Retry-After says where nothing knows better: plans are made
@@ -50,49 +50,49 @@ var (
 const retryIn = time.Second
 
 // unusable answers a request that got no endpoint at all.
-func (c *call) unusable() *refusal {
+func (c *call) unusable() *localReply {
 	c.retryAfter = retryIn
 	if len(c.full) > 0 {
-		return &refuseEndpointFull
+		return &replyEndpointFull
 	}
-	return &refuseUnusable
+	return &replyUnusable
 }
 
 // conclude ends the attempts: with the answer that is there, or with what the
 // last failure amounts to.
-func (c *call) conclude(failure *exchange.Error) *refusal {
+func (c *call) conclude(failure *exchange.Error) *localReply {
 	switch {
 	case failure == nil:
 		return nil
 	case errors.Is(failure.Err, exchange.ErrClientGone):
-		return &refuseGone
+		return &replyGone
 	case errors.Is(failure.Err, errNotProcessed) && !failure.Wrote:
 		// To the client that is the same as no endpoint.
 		c.at = candidate{}
 		return c.unusable()
 	case failure.Fault == exchange.FaultClient:
 		if failure.Status == 408 || failure.Timeout {
-			return &refuseSlow
+			return &replySlow
 		}
-		return &refuseBody
+		return &replyBody
 	case failure.Status == http.StatusNotImplemented:
-		return &refuseUpgrade
+		return &replyUpgrade
 	case failure.Timeout:
-		return &refuseTimeout
+		return &replyTimeout
 	case failure.Fault == exchange.FaultUpstream && failure.Phase == exchange.PhaseConnect:
-		return &refuseConnect
+		return &replyConnect
 	case failure.Fault == exchange.FaultUpstream:
-		return &refuseBroken
+		return &replyBroken
 	}
 	c.retryAfter = retryIn
 	if errors.Is(failure.Err, exchange.ErrPoolExhausted) {
-		return &refuseBusy
+		return &replyBusy
 	}
-	return &refuseClosing
+	return &replyClosing
 }
 
 // refuse answers with a problem document (RFC 9457).
-func (c *call) refuse(r *refusal) {
+func (c *call) refuse(r *localReply) {
 	x := c.x
 	c.refused = r
 	x.Response.Reset()
@@ -136,15 +136,15 @@ func (c *call) refuse(r *refusal) {
 
 // detailOf returns what people are told about an answer of the edge's own. If a time limit
 // is the reason, it names the setting.
-func (c *call) detailOf(r *refusal) string {
-	if c.limit == "" || r != &refuseTimeout && r != &refuseSlow && r != &refuseQueueTimeout {
+func (c *call) detailOf(r *localReply) string {
+	if c.limit == "" || r != &replyTimeout && r != &replySlow && r != &replyQueueTimeout {
 		return r.detail
 	}
 	return r.detail + " (" + c.limit + ")"
 }
 
 func title(status int) string {
-	if status == refuseGone.status {
+	if status == replyGone.status {
 		return "Client Closed Request"
 	}
 	return http.StatusText(status)

@@ -71,7 +71,7 @@ type call struct {
 	allow        string
 	problem      []byte
 	body         exchange.BytesBody
-	refused      *refusal
+	refused      *localReply
 	remainingBuf [20]byte
 }
 

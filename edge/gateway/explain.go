@@ -171,7 +171,7 @@ func (g *Gateway) ask(q Query) *call {
 
 // explainLadder walks as a request does and tells what it met. It returns what the
 // request would be refused with, if it would be.
-func (g *Gateway) explainLadder(c *call, e *Explanation) *refusal {
+func (g *Gateway) explainLadder(c *call, e *Explanation) *localReply {
 	passed := make(map[*route.Group]bool)
 	w := walk{
 		plan: c.plan, decision: c.decision, rnd: g.opts.Rand(), hash: c.hash, hashed: c.hashed, panicking: e.Panicking,

@@ -10,12 +10,12 @@ import (
 // find brings the path into its one form and looks for the route. What is
 // matched is what is forwarded. The query keeps its spelling, except that bytes
 // beyond ASCII are escaped.
-func (r *routing) find(c *call) *refusal {
+func (r *routing) find(c *call) *localReply {
 	req := &c.x.Request
 	path, buf, err := route.NormalisePath(c.path, req.Path)
 	c.path = buf
 	if err != nil {
-		return &refusePath
+		return &replyPath
 	}
 	req.Path, req.Query = path, exchange.EscapeNonASCII(req.Query)
 	c.input = route.Input{Method: req.Method, Host: hostOf(req.Authority), Path: req.Path, Query: req.Query, Header: c.header}
@@ -26,9 +26,9 @@ func (r *routing) find(c *call) *refusal {
 		return nil
 	case route.MethodNotAllowed:
 		c.allow = r.table.Allow(allow)
-		return &refuseMethod
+		return &replyMethod
 	default:
-		return &refuseNoRoute
+		return &replyNoRoute
 	}
 }
 
@@ -44,12 +44,12 @@ func hostOf(authority string) string {
 // takeTag reads the release tag. One that the route does not admit does not
 // count and goes no further; any other goes on downstream, so that the lane
 // continues behind a service that the release does not cover.
-func (c *call) takeTag() *refusal {
+func (c *call) takeTag() *localReply {
 	if c.tags == 0 {
 		return nil
 	}
 	if c.tags > 1 || !route.ValidTag(c.tagField) {
-		return &refuseTag
+		return &replyTag
 	}
 	c.tag = c.tagField
 	c.counts = c.route.tags == route.TagsAny || c.route.tags == route.TagsTrusted && c.trusted

@@ -52,7 +52,7 @@ var (
 )
 
 // forward has an endpoint answer the request, as many as it may take.
-func (g *Gateway) forward(c *call) *refusal {
+func (g *Gateway) forward(c *call) *localReply {
 	waited, refusal := c.receiveBody()
 	if refusal != nil {
 		return refusal

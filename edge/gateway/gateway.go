@@ -234,7 +234,7 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 
 // admit takes a request as far as its route and its tag, and through the
 // limits. What it returns is why the request goes no further.
-func (g *Gateway) admit(c *call) *refusal {
+func (g *Gateway) admit(c *call) *localReply {
 	r := g.routing.Load()
 	c.series = &r.unrouted
 	if refusal := c.refuseCircle(); refusal != nil {
@@ -252,7 +252,7 @@ func (g *Gateway) admit(c *call) *refusal {
 		c.setRemaining(remaining)
 		if !ok {
 			c.retryAfter = after
-			return &refuseRate
+			return &replyRate
 		}
 	}
 	if refusal := c.rewritePath(); refusal != nil {

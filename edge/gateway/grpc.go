@@ -35,7 +35,7 @@ func grpcStatus(status int) string {
 		return grpcUnimplemented
 	case 429, 502, 503, 504:
 		return grpcUnavailable
-	case refuseGone.status:
+	case replyGone.status:
 		return grpcCancelled
 	default:
 		return grpcUnknown
@@ -56,7 +56,7 @@ func isGRPC(contentType string) bool {
 
 const grpcTimeoutField = "grpc-timeout"
 
-var refuseGRPCTimeout = refusal{400, "malformed-timeout", "grpc-timeout is repeated or not 1 to 8 digits and a unit"}
+var replyGRPCTimeout = localReply{400, "malformed-timeout", "grpc-timeout is repeated or not 1 to 8 digits and a unit"}
 
 // grpcTimeout reads how long a gRPC client waits; 0 when it does not say.
 func grpcTimeout(header *exchange.Fields) (timeout time.Duration, ok bool) {
@@ -188,7 +188,7 @@ func (c *call) outcome() int {
 
 // refuseGRPC answers a gRPC client: with a status instead of a problem document
 // ("Trailers-Only").
-func (c *call) refuseGRPC(r *refusal) {
+func (c *call) refuseGRPC(r *localReply) {
 	x := c.x
 	status := grpcStatus(r.status)
 	// Whatever it was, it came too late: endpoints that know the deadline break

@@ -12,8 +12,8 @@ import (
 const maxPasses = 10
 
 var (
-	refuseLoop  = refusal{508, "loop", "edges of this federation have forwarded the request 10 times already (CDN-Loop)"}
-	refuseProbe = refusal{508, "probe", "edges do not forward health probes: the instance is registered with the address of an edge"}
+	replyLoop  = localReply{508, "loop", "edges of this federation have forwarded the request 10 times already (CDN-Loop)"}
+	replyProbe = localReply{508, "probe", "edges do not forward health probes: the instance is registered with the address of an edge"}
 )
 
 // loop is what a request says about the edges that it has passed.
@@ -57,12 +57,12 @@ func passesOf(value, name string) (n int) {
 }
 
 // refuseCircle refuses a request that edges have forwarded too often, and any health probe.
-func (l *loop) refuseCircle() *refusal {
+func (l *loop) refuseCircle() *localReply {
 	switch {
 	case l.passes >= maxPasses:
-		return &refuseLoop
+		return &replyLoop
 	case l.probe:
-		return &refuseProbe
+		return &replyProbe
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (c *call) recoverPanic() {
 	x.Release() // a transport may still be sending the request's body
 	x.Response.Reset()
 	x.Response.Status, x.Response.CloseConnection = 500, true
-	c.refused = &refusePanic
+	c.refused = &replyPanic
 	c.failure = &exchange.Error{Phase: exchange.PhaseUnknown, Fault: exchange.FaultGateway, Err: exchange.ErrPanicked}
 	if c.series == nil {
 		c.series = &c.g.routing.Load().unrouted

@@ -64,14 +64,14 @@ func (g *Gateway) compilePeered(r *routing, subsets map[string][]string) error {
 
 // Why a request is not processed, and what of its answer is for people.
 var (
-	notWellFormed = refusal{503, "malformed-hop", "the request does not say what it was sent here for"}
-	notThatEdge   = refusal{503, "certificate-mismatch", "the sender's certificate is not valid for the edge that it says it is"}
-	notFurther    = refusal{503, "hop-limit", "the request has been sent on before"}
-	notService    = refusal{503, "unknown-service", "no route here leads to the service"}
-	notSubset     = refusal{503, "unknown-subset", "the release does not cover the service here, or is paused"}
-	notTheSame    = refusal{503, "other-subset", "the documents here select other instances by that name"}
-	notUsable     = refusal{503, "no-endpoint", "no endpoint of the subset is usable in this zone"}
-	notReached    = refusal{503, "not-reached", "no endpoint of the subset could be reached"}
+	notWellFormed = localReply{503, "malformed-hop", "the request does not say what it was sent here for"}
+	notThatEdge   = localReply{503, "certificate-mismatch", "the sender's certificate is not valid for the edge that it says it is"}
+	notFurther    = localReply{503, "hop-limit", "the request has been sent on before"}
+	notService    = localReply{503, "unknown-service", "no route here leads to the service"}
+	notSubset     = localReply{503, "unknown-subset", "the release does not cover the service here, or is paused"}
+	notTheSame    = localReply{503, "other-subset", "the documents here select other instances by that name"}
+	notUsable     = localReply{503, "no-endpoint", "no endpoint of the subset is usable in this zone"}
+	notReached    = localReply{503, "not-reached", "no endpoint of the subset could be reached"}
 )
 
 // Serve implements [exchange.Handler].
@@ -96,7 +96,7 @@ func (p PeerHandler) Done(x *exchange.Exchange, err error) { p.g.Done(x, err) }
 
 // receive reads what the other edge says of the request and finds the subset
 // that it names.
-func (g *Gateway) receive(c *call) (hop, *refusal) {
+func (g *Gateway) receive(c *call) (hop, *localReply) {
 	r := g.routing.Load()
 	c.series = &r.unrouted
 	text, twice := c.identifyHop()
@@ -201,7 +201,7 @@ type peerAsk struct {
 }
 
 // serveHop has an endpoint of this zone answer the request.
-func (g *Gateway) serveHop(c *call, h *hop) *refusal {
+func (g *Gateway) serveHop(c *call, h *hop) *localReply {
 	here := hereOf(c.decision.Lane)
 	if here == nil {
 		return &notUsable
@@ -216,7 +216,7 @@ func (g *Gateway) serveHop(c *call, h *hop) *refusal {
 	c.ask = peerAsk{release: h.release, panicking: h.panicking, waits: h.waits}
 	c.watchUpload()
 	next, refused := g.first(c)
-	if refused == &refuseUnusable {
+	if refused == &replyUnusable {
 		return &notUsable
 	}
 	if refused != nil {
@@ -306,7 +306,7 @@ func (g *Gateway) verdict(c *call, v *hopResult) {
 
 // notProcessed answers that the request has reached nobody. The head alone says
 // it: a body would have the sender give up its own.
-func (c *call) notProcessed(r *refusal) {
+func (c *call) notProcessed(r *localReply) {
 	c.drop()
 	c.leaveService()
 	c.refused, c.plan, c.at = r, nil, candidate{}
@@ -316,12 +316,12 @@ func (c *call) notProcessed(r *refusal) {
 
 // failHop answers that the attempt failed behind its first byte.
 func (g *Gateway) failHop(c *call, failure *exchange.Error) {
-	c.refused = &refuseBroken
+	c.refused = &replyBroken
 	switch {
 	case errors.Is(failure.Err, exchange.ErrClientGone):
-		c.refused = &refuseGone
+		c.refused = &replyGone
 	case failure.Timeout:
-		c.refused = &refuseTimeout
+		c.refused = &replyTimeout
 	}
 	v := hopResult{
 		outcome: hopFailed, timeout: failure.Timeout, retrySame: failure.RetrySame, gateway: failure.Fault != exchange.FaultUpstream,

@@ -10,15 +10,15 @@ import (
 
 // The edge's answers to requests that get no place.
 var (
-	refuseServiceFull  = refusal{503, "service-limit", "the service has as many requests in flight as it may (limits.max_requests_per_service)"}
-	refuseEndpointFull = refusal{503, "endpoint-limit", "each healthy endpoint has as many requests in flight as it may (limits.max_requests_per_endpoint, upstream.max_connections)"}
-	refuseQueueFull    = refusal{503, "queue-full", "the request queue of the service is full (limits.queue.size)"}
-	refuseQueueTimeout = refusal{503, "queue-timeout", "no endpoint had room in time"}
+	replyServiceFull  = localReply{503, "service-limit", "the service has as many requests in flight as it may (limits.max_requests_per_service)"}
+	replyEndpointFull = localReply{503, "endpoint-limit", "each healthy endpoint has as many requests in flight as it may (limits.max_requests_per_endpoint, upstream.max_connections)"}
+	replyQueueFull    = localReply{503, "queue-full", "the request queue of the service is full (limits.queue.size)"}
+	replyQueueTimeout = localReply{503, "queue-timeout", "no endpoint had room in time"}
 )
 
 // isFull reports whether a request was refused for want of room alone.
-func (r *refusal) isFull() bool {
-	return r == &refuseServiceFull || r == &refuseEndpointFull || r == &refuseQueueFull || r == &refuseQueueTimeout
+func (r *localReply) isFull() bool {
+	return r == &replyServiceFull || r == &replyEndpointFull || r == &replyQueueFull || r == &replyQueueTimeout
 }
 
 // entry is how a request fared that looked for a place.
@@ -134,7 +134,7 @@ func (q queues) closeBut(next queues) {
 
 // first finds the endpoint of the first attempt, and waits for a place if need
 // be.
-func (g *Gateway) first(c *call) (candidate, *refusal) {
+func (g *Gateway) first(c *call) (candidate, *localReply) {
 	if c.route.service.waiting.Load() > 0 {
 		if queue := c.queue(); queue != nil && queue.Waiting() > 0 {
 			return g.wait(c) // else it would take the place of one that waits
@@ -161,7 +161,7 @@ func (g *Gateway) pickOrWait(c *call, in lanes) (candidate, bool) {
 }
 
 // refusalOf returns the answer to a request that got no place, nil for one that did.
-func (c *call) refusalOf(how entry) *refusal {
+func (c *call) refusalOf(how entry) *localReply {
 	if how == entered {
 		c.retryAfter = 0
 		return nil
@@ -169,9 +169,9 @@ func (c *call) refusalOf(how entry) *refusal {
 	c.retryAfter = retryIn
 	switch how {
 	case serviceFull:
-		return &refuseServiceFull
+		return &replyServiceFull
 	case endpointsFull:
-		return &refuseEndpointFull
+		return &replyEndpointFull
 	default:
 		return c.unusable()
 	}
@@ -258,7 +258,7 @@ func (c *call) queue() *admission.Queue {
 }
 
 // wait has the request wait its turn for a place.
-func (g *Gateway) wait(c *call) (candidate, *refusal) {
+func (g *Gateway) wait(c *call) (candidate, *localReply) {
 	s := c.route.service
 	s.waiting.Add(1) // before it looks for a place: who gives one back looks here after that
 	defer s.waiting.Add(-1)
@@ -277,7 +277,7 @@ func (g *Gateway) wait(c *call) (candidate, *refusal) {
 }
 
 // waitInQueue waits in a queue. closed: a new configuration has no such queue.
-func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, refused *refusal, closed bool) {
+func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, refused *localReply, closed bool) {
 	service := c.route.service.name
 	c.retryAfter = retryIn
 	waiter, err := queue.Join()
@@ -286,7 +286,7 @@ func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, 
 		return next, nil, true
 	case err != nil:
 		g.metrics.queued.WithLabelValues(service, "full").Inc()
-		return next, &refuseQueueFull, false
+		return next, &replyQueueFull, false
 	}
 	defer waiter.Leave() // unless it has left
 	c.queued = true
@@ -305,7 +305,7 @@ func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, 
 			if c.limit = setting("limits.queue.timeout", c.plan.wait); c.late() {
 				c.limit = setting("timeouts.request", c.route.total)
 			}
-			return next, &refuseQueueTimeout, false
+			return next, &replyQueueTimeout, false
 		}
 		c.reload(g)
 		next, how := g.enter(c)
@@ -322,9 +322,9 @@ func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, 
 }
 
 // interrupted ends a request that was cancelled before an attempt.
-func (c *call) interrupted(cause error) *refusal {
+func (c *call) interrupted(cause error) *localReply {
 	if errors.Is(cause, exchange.ErrClientGone) {
-		return &refuseGone
+		return &replyGone
 	}
-	return &refuseClosing
+	return &replyClosing
 }

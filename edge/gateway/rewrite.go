@@ -31,7 +31,7 @@ func (c *call) rewriter() *rewrite.Rewriter {
 
 // rewritePath gives the request the path and the fixed host that the upstream
 // is to see.
-func (c *call) rewritePath() *refusal {
+func (c *call) rewritePath() *localReply {
 	w := c.rewriter()
 	if w == nil {
 		return nil
@@ -41,7 +41,7 @@ func (c *call) rewritePath() *refusal {
 	var err error
 	if req.Path, c.text, err = w.Path(c.text, req.Path); err != nil {
 		req.Path = c.askedPath
-		return &refuseRewrite
+		return &replyRewrite
 	}
 	if w.Host != rewrite.HostKeep && w.Host != rewrite.HostUpstream {
 		req.Authority = string(w.Host)

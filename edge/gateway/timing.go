@@ -55,7 +55,7 @@ const silence = 24 * time.Hour
 // The head, per-try and total timeouts of an upload begin when it has been sent completely,
 // as Envoy's route timeout does. A gRPC request may be a stream, so that its client may be
 // silent for the idle time. A grpc-timeout of the client bounds the whole.
-func (c *call) setTiming() *refusal {
+func (c *call) setTiming() *localReply {
 	x, r := c.x, c.route
 	x.Timeouts = r.timeouts
 	c.timing = timing{connect: r.timeouts.Connect}
@@ -67,7 +67,7 @@ func (c *call) setTiming() *refusal {
 	}
 	timeout, ok := grpcTimeout(&x.Request.Header)
 	if !ok {
-		return &refuseGRPCTimeout
+		return &replyGRPCTimeout
 	}
 	if timeout > 0 {
 		c.clientDeadline = x.Start.Add(timeout)

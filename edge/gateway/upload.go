@@ -45,7 +45,7 @@ const maxReceiving = 4096
 
 // receiveBody waits for a small body before the request takes anybody's place. The time
 // for the response begins after that. waited: the configuration may be another one now.
-func (c *call) receiveBody() (waited bool, _ *refusal) {
+func (c *call) receiveBody() (waited bool, _ *localReply) {
 	body, ok := c.x.Request.Body.(exchange.Receiver)
 	if !ok || c.isGRPC() || c.complete() {
 		return false, nil
