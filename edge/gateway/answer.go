@@ -50,7 +50,7 @@ var (
 const retryIn = time.Second
 
 // unusable answers a request that got no endpoint at all.
-func (c *call) unusable() *localReply {
+func (c *activeRequest) unusable() *localReply {
 	c.retryAfter = retryIn
 	if len(c.full) > 0 {
 		return &replyEndpointFull
@@ -60,7 +60,7 @@ func (c *call) unusable() *localReply {
 
 // conclude ends the attempts: with the answer that is there, or with what the
 // last failure amounts to.
-func (c *call) conclude(failure *exchange.Error) *localReply {
+func (c *activeRequest) conclude(failure *exchange.Error) *localReply {
 	switch {
 	case failure == nil:
 		return nil
@@ -92,7 +92,7 @@ func (c *call) conclude(failure *exchange.Error) *localReply {
 }
 
 // refuse answers with a problem document (RFC 9457).
-func (c *call) refuse(r *localReply) {
+func (c *activeRequest) refuse(r *localReply) {
 	x := c.x
 	c.refused = r
 	x.Response.Reset()
@@ -136,7 +136,7 @@ func (c *call) refuse(r *localReply) {
 
 // detailOf returns what people are told about an answer of the edge's own. If a time limit
 // is the reason, it names the setting.
-func (c *call) detailOf(r *localReply) string {
+func (c *activeRequest) detailOf(r *localReply) string {
 	if c.limit == "" || r != &replyTimeout && r != &replySlow && r != &replyQueueTimeout {
 		return r.detail
 	}
@@ -151,7 +151,7 @@ func title(status int) string {
 }
 
 // decorate adds to an answer, whoever gave it, what is the edge's to say.
-func (c *call) decorate() {
+func (c *activeRequest) decorate() {
 	c.rewriteResponse()
 	h := &c.x.Response.Header
 	if len(c.remaining) > 0 {
@@ -163,7 +163,7 @@ func (c *call) decorate() {
 }
 
 // explanation is the value of x-gray-decision.
-func (c *call) explanation() string {
+func (c *activeRequest) explanation() string {
 	text := "rung=" + c.at.rung.String() + "; reason=" + c.reason()
 	if c.decision.Release != "" {
 		text += "; release=" + c.decision.Release
@@ -177,12 +177,12 @@ func (c *call) explanation() string {
 	return text
 }
 
-func (c *call) setRemaining(n int) {
+func (c *activeRequest) setRemaining(n int) {
 	c.remaining = strconv.AppendInt(c.remainingBuf[:0], int64(n), 10)
 }
 
 // log writes the request's line of the access log. Log copies what it is given.
-func (c *call) log(out *observe.AccessLog, took time.Duration) {
+func (c *activeRequest) log(out *observe.AccessLog, took time.Duration) {
 	x := c.x
 	// Field by field: a literal would be on the stack twice.
 	var r observe.Record

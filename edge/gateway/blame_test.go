@@ -202,7 +202,7 @@ func TestSlowDownload(t *testing.T) {
 // Nor is it if the next endpoint cannot be connected to.
 func TestWholeUploadIsNoStall(t *testing.T) {
 	for fault, whole := range map[exchange.Fault]bool{exchange.FaultUpstream: true, exchange.FaultClient: false} {
-		c := &call{x: new(exchange.Exchange)}
+		c := &activeRequest{x: new(exchange.Exchange)}
 		c.upload.body = new(exchange.BytesBody)
 		c.upload.broken.Store(true)
 		body := new(exchange.BytesBody)

@@ -12,9 +12,9 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// call is a request on its way through the pipeline. It belongs to an exchange
+// activeRequest is a request on its way through the pipeline. It belongs to an exchange
 // and is used again with it, memory included.
-type call struct {
+type activeRequest struct {
 	// awaitedEndpoint is the endpoint whose answer is awaited, while the request can be
 	// moved away from it; see waiting.
 	awaitedEndpoint atomic.Pointer[endpoint]
@@ -83,8 +83,8 @@ type candidate struct {
 	permit   permit
 }
 
-func (g *Gateway) newCall(x *exchange.Exchange) *call {
-	c := &call{g: g, x: x}
+func (g *Gateway) newCall(x *exchange.Exchange) *activeRequest {
+	c := &activeRequest{g: g, x: x}
 	c.header = func(name string) (string, bool) { return c.x.Request.Header.GetName(name) }
 	x.State = c
 	g.active.add(c)
@@ -92,7 +92,7 @@ func (g *Gateway) newCall(x *exchange.Exchange) *call {
 }
 
 // end forgets the request and what it held on to.
-func (c *call) end() {
+func (c *activeRequest) end() {
 	clear(c.tried)
 	c.tried = c.tried[:0]
 	clear(c.excluded)
@@ -113,7 +113,7 @@ func (c *call) end() {
 }
 
 // subset is the label of the lane that the request took.
-func (c *call) subset() string {
+func (c *activeRequest) subset() string {
 	switch c.at.rung {
 	case route.RungBaselineLocal, route.RungBaselineCrossZone:
 		return route.Baseline
@@ -126,7 +126,7 @@ func (c *call) subset() string {
 }
 
 // reason is why it took its lane and rung, or did not come that far.
-func (c *call) reason() string {
+func (c *activeRequest) reason() string {
 	switch {
 	case c.plan != nil:
 		return c.decision.ReasonAt(c.at.rung).String()
@@ -137,7 +137,7 @@ func (c *call) reason() string {
 }
 
 // status is what the client was told, 499 when it left before (nginx's number).
-func (c *call) status() int {
+func (c *activeRequest) status() int {
 	if c.refused != nil {
 		return c.refused.status
 	}
@@ -145,7 +145,7 @@ func (c *call) status() int {
 }
 
 // report tells how the response ended that was passed on.
-func (c *call) report(failure *exchange.Error, now time.Time) {
+func (c *activeRequest) report(failure *exchange.Error, now time.Time) {
 	if c.reported {
 		return
 	}

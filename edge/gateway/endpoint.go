@@ -334,7 +334,7 @@ func (e *endpoint) carrier() Carrier {
 
 // learnLimit is for a request that found no room on the endpoint's connections, which carry
 // less than they were expected to. It may wait for a place there, and others do from now on.
-func (c *call) learnLimit(e *endpoint) {
+func (c *activeRequest) learnLimit(e *endpoint) {
 	carrier, g := e.carrier(), c.g
 	if carrier == nil {
 		return

@@ -85,7 +85,7 @@ func TestMaxRequestsHoldsUnderLoad(t *testing.T) {
 				if x.Response.Status != 200 {
 					t.Errorf("status %d", x.Response.Status)
 				}
-				if rung := x.State.(*call).at.rung.String(); !strings.HasPrefix(rung, "canary") {
+				if rung := x.State.(*activeRequest).at.rung.String(); !strings.HasPrefix(rung, "canary") {
 					t.Errorf("rung %s", rung)
 				}
 				g.Done(x, nil)

@@ -151,7 +151,7 @@ func (g *Gateway) Explain(q Query) Explanation {
 }
 
 // ask makes the state of a request out of a query.
-func (g *Gateway) ask(q Query) *call {
+func (g *Gateway) ask(q Query) *activeRequest {
 	x := &exchange.Exchange{Conn: &exchange.Conn{Remote: netip.AddrPortFrom(q.Peer, 0)}}
 	x.Request = exchange.Request{
 		Method: q.Method, Scheme: "http", Authority: q.Host,
@@ -163,7 +163,7 @@ func (g *Gateway) ask(q Query) *call {
 	for _, field := range q.Header {
 		x.Request.Header.Add(field.Name, field.Value)
 	}
-	c := &call{g: g, x: x}
+	c := &activeRequest{g: g, x: x}
 	c.header = func(name string) (string, bool) { return x.Request.Header.GetName(name) }
 	g.identify(c)
 	return c
@@ -171,7 +171,7 @@ func (g *Gateway) ask(q Query) *call {
 
 // explainLadder walks as a request does and tells what it met. It returns what the
 // request would be refused with, if it would be.
-func (g *Gateway) explainLadder(c *call, e *Explanation) *localReply {
+func (g *Gateway) explainLadder(c *activeRequest, e *Explanation) *localReply {
 	passed := make(map[*route.Group]bool)
 	w := walk{
 		plan: c.plan, decision: c.decision, rnd: g.opts.Rand(), hash: c.hash, hashed: c.hashed, panicking: e.Panicking,
@@ -248,7 +248,7 @@ func (g *Gateway) explainLadder(c *call, e *Explanation) *localReply {
 }
 
 // stepOf counts a group's endpoints by what a request makes of them.
-func stepOf(group *route.Group, rung route.Rung, c *call) Step {
+func stepOf(group *route.Group, rung route.Rung, c *activeRequest) Step {
 	s := Step{
 		Rung: rung.String(), Subset: c.decision.Lane.Subset, Zone: group.Zone, Region: group.Region,
 		SharePercent: float64(group.Share) * 100 / 65536, Weight: group.Weight, Full: group.Full,
@@ -313,7 +313,7 @@ func (s *Step) count() string {
 
 // complete puts in the rungs on which nothing is registered at all, which have
 // no group to walk to.
-func (g *Gateway) complete(c *call, walked []Step) []Step {
+func (g *Gateway) complete(c *activeRequest, walked []Step) []Step {
 	type lane struct {
 		subset          string
 		here, elsewhere route.Rung

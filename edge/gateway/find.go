@@ -10,7 +10,7 @@ import (
 // find brings the path into its one form and looks for the route. What is
 // matched is what is forwarded. The query keeps its spelling, except that bytes
 // beyond ASCII are escaped.
-func (r *routing) find(c *call) *localReply {
+func (r *routing) find(c *activeRequest) *localReply {
 	req := &c.x.Request
 	path, buf, err := route.NormalisePath(c.path, req.Path)
 	c.path = buf
@@ -44,7 +44,7 @@ func hostOf(authority string) string {
 // takeTag reads the release tag. One that the route does not admit does not
 // count and goes no further; any other goes on downstream, so that the lane
 // continues behind a service that the release does not cover.
-func (c *call) takeTag() *localReply {
+func (c *activeRequest) takeTag() *localReply {
 	if c.tags == 0 {
 		return nil
 	}

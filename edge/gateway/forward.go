@@ -52,7 +52,7 @@ var (
 )
 
 // forward has an endpoint answer the request, as many as it may take.
-func (g *Gateway) forward(c *call) *localReply {
+func (g *Gateway) forward(c *activeRequest) *localReply {
 	waited, refusal := c.receiveBody()
 	if refusal != nil {
 		return refusal
@@ -88,7 +88,7 @@ func (g *Gateway) forward(c *call) *localReply {
 }
 
 // pick takes the next endpoint of the walk and a place in its count, in these lanes.
-func (g *Gateway) pick(c *call, in lanes) (candidate, bool) {
+func (g *Gateway) pick(c *activeRequest, in lanes) (candidate, bool) {
 	w := walk{
 		plan: c.plan, decision: c.decision, rnd: g.opts.Rand(), hash: c.hash, hashed: c.hashed, avoid: c.avoid,
 		panicking: in == allLanes && c.plan.panicking, tried: c.tried, failed: len(c.tried), excluded: c.excluded, full: c.full,
@@ -118,7 +118,7 @@ func (g *Gateway) pick(c *call, in lanes) (candidate, bool) {
 
 // pickAgain picks the endpoint of a further attempt, and lets go of the attempt
 // before.
-func (g *Gateway) pickAgain(c *call, why retryReason) (candidate, bool) {
+func (g *Gateway) pickAgain(c *activeRequest, why retryReason) (candidate, bool) {
 	budget, counts := &c.route.service.budget, why == retryBroken || why == retryBadResponse
 	if counts && !budget.take() {
 		g.metrics.noBudget.Inc()
@@ -156,7 +156,7 @@ const (
 // lanesFor says where the next attempt may go. An endpoint that responded is usable, so
 // that its lane is not left for the response. One that broke off is not, for this request,
 // and its lane may have nothing but such: the last attempt is for the lane to fall back to.
-func (c *call) lanesFor(why retryReason) lanes {
+func (c *activeRequest) lanesFor(why retryReason) lanes {
 	switch {
 	case !c.fallsBack(c.at):
 		return allLanes
@@ -170,7 +170,7 @@ func (c *call) lanesFor(why retryReason) lanes {
 
 // mostUnwritten is how many endpoints a request may fail to reach: maxUnwritten in its
 // lane, and one more in the lane that it may fall back to.
-func (c *call) mostUnwritten() int {
+func (c *activeRequest) mostUnwritten() int {
 	if c.decision.Fallback != nil {
 		return maxUnsent + 1
 	}
@@ -178,7 +178,7 @@ func (c *call) mostUnwritten() int {
 }
 
 // drop gives up the answer of the attempt before.
-func (c *call) drop() {
+func (c *activeRequest) drop() {
 	c.x.CloseResponse()
 	c.x.Response.Reset()
 	c.reported = false
@@ -189,7 +189,7 @@ func (c *call) drop() {
 
 // attempt sends the request to one endpoint. Without a failure the response's
 // head is there, and the endpoint still counts the request.
-func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
+func (g *Gateway) attempt(c *activeRequest, to candidate) *exchange.Error {
 	if to.permit.peer != nil {
 		return g.through(c, to)
 	}
@@ -247,14 +247,14 @@ func (g *Gateway) attempt(c *call, to candidate) *exchange.Error {
 
 // moveable records whether all of the request has come, and reports whether the
 // request may be sent elsewhere while it waits for the candidate's response.
-func (c *call) moveable(to candidate) bool {
+func (c *activeRequest) moveable(to candidate) bool {
 	c.upload.whole = c.complete()
 	return c.upload.whole && idempotent(c.x.Request.Method) && !to.group.Demoted && to.rung != route.RungPanic && !c.allowDemotedZone
 }
 
 // settle takes back the cancellation of a request that was moved. Another cause
 // that came first stays.
-func (c *call) settle() *exchange.Error {
+func (c *activeRequest) settle() *exchange.Error {
 	cause := c.x.Cause()
 	switch {
 	case cause == nil || errors.Is(cause, exchange.ErrZoneLost):
@@ -274,14 +274,14 @@ func (c *call) settle() *exchange.Error {
 }
 
 // fail ends an attempt that failed through no fault of the endpoint.
-func (c *call) fail(err error) *exchange.Error {
+func (c *activeRequest) fail(err error) *exchange.Error {
 	failure := c.noteFailure(err)
 	c.drop()
 	return failure
 }
 
 // noteFailure notes why an attempt failed.
-func (c *call) noteFailure(err error) *exchange.Error {
+func (c *activeRequest) noteFailure(err error) *exchange.Error {
 	failure := exchange.AsError(err)
 	if c.stalled(failure) {
 		failure.Fault, failure.Status = exchange.FaultClient, 408
@@ -291,7 +291,7 @@ func (c *call) noteFailure(err error) *exchange.Error {
 }
 
 // repeatable says why, if at all, the attempt may be followed by another.
-func (g *Gateway) repeatable(c *call, failure *exchange.Error) retryReason {
+func (g *Gateway) repeatable(c *activeRequest, failure *exchange.Error) retryReason {
 	if failure == nil {
 		if c.failed() && c.mayReplayAnswer() && !c.late() {
 			c.avoid = cmp.Or(c.avoid, c.at.group.Zone)
@@ -347,7 +347,7 @@ func (g *Gateway) repeatable(c *call, failure *exchange.Error) retryReason {
 // mayReplay reports whether the request may be processed twice, and the route allows
 // one more attempt after such a failure. One beyond the route's retries is allowed in
 // the lane to fall back to.
-func (c *call) mayReplay(failure *exchange.Error) bool {
+func (c *activeRequest) mayReplay(failure *exchange.Error) bool {
 	on := RetryReset
 	if failure.Timeout {
 		on = RetryTimeout
@@ -360,7 +360,7 @@ func (c *call) mayReplay(failure *exchange.Error) bool {
 // mayReplayAnswer reports the same of an answer that speaks against the
 // endpoint. A session stays where it is: another endpoint would begin a new one. A
 // gRPC request, always a POST, is sent again only where the route says so.
-func (c *call) mayReplayAnswer() bool {
+func (c *activeRequest) mayReplayAnswer() bool {
 	if c.hashed || c.counted >= int(c.route.retries) {
 		return false
 	}
@@ -371,10 +371,10 @@ func (c *call) mayReplayAnswer() bool {
 }
 
 // failed reports whether the answer speaks against the endpoint.
-func (c *call) failed() bool { return gatewayFailed(c.x.Response.Status) || c.unavailable() }
+func (c *activeRequest) failed() bool { return gatewayFailed(c.x.Response.Status) || c.unavailable() }
 
 // reload takes the newest plan, because the endpoint that was picked is gone.
-func (c *call) reload(g *Gateway) {
+func (c *activeRequest) reload(g *Gateway) {
 	s := g.routing.Load().services[c.route.service.name]
 	if s == nil {
 		return

@@ -28,7 +28,7 @@ func validPort(text string) bool {
 
 // setPort keeps what a trusted peer says of the port, when it is well formed
 // and there once, and says else what follows from host and scheme.
-func (c *call) setPort(header *exchange.Fields, twice int) {
+func (c *activeRequest) setPort(header *exchange.Fields, twice int) {
 	said, _ := header.Get(exchange.FieldXForwardedPort)
 	if c.trusted && twice&metPort == 0 && said != "" && validPort(said) {
 		return
@@ -45,7 +45,7 @@ func (c *call) setPort(header *exchange.Fields, twice int) {
 //
 // "by" is this edge's id as an obfuscated identifier (section 6.3): addresses
 // of the inside are nobody's business.
-func (c *call) setForwarded(header *exchange.Fields, met int) {
+func (c *activeRequest) setForwarded(header *exchange.Fields, met int) {
 	b := c.element[:0]
 	if c.trusted {
 		if met&metForwarded != 0 {

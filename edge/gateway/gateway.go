@@ -215,7 +215,7 @@ func (g *Gateway) Close() error {
 
 // Serve implements [exchange.Handler].
 func (g *Gateway) Serve(x *exchange.Exchange) {
-	c, ok := x.State.(*call)
+	c, ok := x.State.(*activeRequest)
 	if !ok {
 		c = g.newCall(x)
 	}
@@ -234,7 +234,7 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 
 // admit takes a request as far as its route and its tag, and through the
 // limits. What it returns is why the request goes no further.
-func (g *Gateway) admit(c *call) *localReply {
+func (g *Gateway) admit(c *activeRequest) *localReply {
 	r := g.routing.Load()
 	c.series = &r.unrouted
 	if refusal := c.refuseCircle(); refusal != nil {
@@ -263,7 +263,7 @@ func (g *Gateway) admit(c *call) *localReply {
 
 // Done implements [exchange.Handler].
 func (g *Gateway) Done(x *exchange.Exchange, err error) {
-	c, ok := x.State.(*call)
+	c, ok := x.State.(*activeRequest)
 	if !ok {
 		return
 	}

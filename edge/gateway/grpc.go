@@ -127,7 +127,7 @@ func spellGRPCTimeout(d time.Duration) string {
 
 // renewTimeout tells the endpoint of a later attempt how much is left of the
 // client's time. The first one gets what the client said.
-func (c *call) renewTimeout() {
+func (c *activeRequest) renewTimeout() {
 	for i := range c.x.Request.Header.All() {
 		if field := c.x.Request.Header.At(i); exchange.EqualFold(field.Name, grpcTimeoutField) {
 			field.Value, field.Valid = spellGRPCTimeout(time.Until(c.clientDeadline)), false
@@ -138,7 +138,7 @@ func (c *call) renewTimeout() {
 // unavailable reports whether the answer is the gRPC status UNAVAILABLE and
 // nothing else: the endpoint did not come to work on the request, or says that
 // it did nothing.
-func (c *call) unavailable() bool {
+func (c *activeRequest) unavailable() bool {
 	if !c.grpc || c.x.Response.Body != nil {
 		return false
 	}
@@ -148,7 +148,7 @@ func (c *call) unavailable() bool {
 
 // grpcEnd is the status that ended a gRPC call, once it is over; empty when it is
 // none, or ended without.
-func (c *call) grpcEnd() string {
+func (c *activeRequest) grpcEnd() string {
 	if !c.grpc {
 		return ""
 	}
@@ -170,7 +170,7 @@ var httpStatuses = [...]int{200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 40
 
 // outcome is the status that metrics count the request by: of a gRPC call that
 // was answered, what its status is in HTTP.
-func (c *call) outcome() int {
+func (c *activeRequest) outcome() int {
 	status := c.status()
 	if !c.grpc || status != 200 {
 		return status
@@ -188,7 +188,7 @@ func (c *call) outcome() int {
 
 // refuseGRPC answers a gRPC client: with a status instead of a problem document
 // ("Trailers-Only").
-func (c *call) refuseGRPC(r *localReply) {
+func (c *activeRequest) refuseGRPC(r *localReply) {
 	x := c.x
 	status := grpcStatus(r.status)
 	// Whatever it was, it came too late: endpoints that know the deadline break

@@ -11,7 +11,7 @@ import (
 )
 
 // takeHash hashes the first of the keys that the request has.
-func (c *call) takeHash() {
+func (c *activeRequest) takeHash() {
 	c.hashed = false
 	if c.plan.rings == nil {
 		return
@@ -28,7 +28,7 @@ func (c *call) takeHash() {
 	}
 }
 
-func (c *call) keyValue(key *HashKey) string {
+func (c *activeRequest) keyValue(key *HashKey) string {
 	header := &c.x.Request.Header
 	switch key.Source {
 	case HashHeader:

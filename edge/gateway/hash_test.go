@@ -285,7 +285,7 @@ func TestRequestsWithoutAKeyAreSpreadByWeight(t *testing.T) {
 		prepare(x)
 		x.Request.Header.Del(exchange.FieldXReleaseTag)
 		g.Serve(x)
-		asked[x.State.(*call).at.endpoint.ID]++
+		asked[x.State.(*activeRequest).at.endpoint.ID]++
 		g.Done(x, nil)
 	}
 	if asked["v1-a"] != 500 || asked["v1-b"] != 500 {

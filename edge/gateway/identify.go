@@ -34,7 +34,7 @@ const (
 // when it is 1 to 128 letters, digits, or any of "._~+/=:@-"; else a new one of
 // 128 random bits is made. (Envoy: external requests get a new x-request-id,
 // internal ones keep theirs.)
-func (g *Gateway) identify(c *call) {
+func (g *Gateway) identify(c *activeRequest) {
 	x := c.x
 	if remote := x.Conn.Remote.Addr(); remote != c.peer || c.peerText == "" {
 		c.takePeer(g, remote)
@@ -109,7 +109,7 @@ func (g *Gateway) identify(c *call) {
 	c.setForwarding(header, met, twice)
 }
 
-func (c *call) takePeer(g *Gateway, remote netip.Addr) {
+func (c *activeRequest) takePeer(g *Gateway, remote netip.Addr) {
 	c.peer = remote
 	addr := remote.Unmap().WithZone("")
 	if !addr.IsValid() {
@@ -131,7 +131,7 @@ func (g *Gateway) trusts(addr netip.Addr) bool {
 }
 
 // addForwarding is the usual case: the request has none of the fields.
-func (c *call) addForwarding(header *exchange.Fields) {
+func (c *activeRequest) addForwarding(header *exchange.Fields) {
 	header.Append(exchange.Field{Name: "X-Request-ID", Value: c.id, ID: exchange.FieldXRequestID})
 	header.Append(exchange.Field{Name: "X-Forwarded-For", Value: c.peerText, ID: exchange.FieldXForwardedFor})
 	header.Append(exchange.Field{Name: "X-Forwarded-Proto", Value: c.x.Request.Scheme, ID: exchange.FieldXForwardedProto})
@@ -149,7 +149,7 @@ func (c *call) addForwarding(header *exchange.Fields) {
 
 // setForwarding replaces or extends the fields that are there; twice are those
 // that are there more than once.
-func (c *call) setForwarding(header *exchange.Fields, met, twice int) {
+func (c *activeRequest) setForwarding(header *exchange.Fields, met, twice int) {
 	header.Set(exchange.FieldXRequestID, c.id)
 	if !c.trusted {
 		if met&metForwarded != 0 {
@@ -194,7 +194,7 @@ func validAddr(text string) bool {
 	return err == nil
 }
 
-func (c *call) setHost(header *exchange.Fields) {
+func (c *activeRequest) setHost(header *exchange.Fields) {
 	if c.x.Request.Authority == "" {
 		header.Del(exchange.FieldXForwardedHost)
 		return
@@ -206,7 +206,7 @@ func (c *call) setHost(header *exchange.Fields) {
 // in order, and returns whom the request comes from: the last address that is
 // not a trusted proxy's, or the first one when all are. What is no address ends
 // the search, since nothing before it can be told from a forgery.
-func (c *call) extend(header *exchange.Fields) (client string) {
+func (c *activeRequest) extend(header *exchange.Fields) (client string) {
 	c.forwarded = c.forwarded[:0]
 	for _, field := range header.All() {
 		if field.ID == exchange.FieldXForwardedFor && field.Value != "" {

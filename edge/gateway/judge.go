@@ -19,7 +19,7 @@ type permit struct {
 
 // judge tells the breaker, once for each attempt, how the endpoint did. What
 // says nothing about the endpoint is not told: see leave.
-func (c *call) judge(well bool, now time.Time) {
+func (c *activeRequest) judge(well bool, now time.Time) {
 	p := &c.at.permit
 	switch {
 	case p.breaker == nil:
@@ -40,7 +40,7 @@ func (p permit) ignore() {
 }
 
 // leave gives the place at the endpoint back.
-func (c *call) leave() {
+func (c *activeRequest) leave() {
 	e := c.holds
 	c.holds = nil
 	e.release(c.at.permit)

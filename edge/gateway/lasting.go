@@ -127,7 +127,7 @@ func (w *activeRequests) end(over overstayed) (ended int) {
 
 // detach clears where others find the call, once nobody is interrupting it there. It
 // reports whether the call was still there.
-func (c *call) detach(at *atomic.Pointer[endpoint]) (found bool) {
+func (c *activeRequest) detach(at *atomic.Pointer[endpoint]) (found bool) {
 	for {
 		switch e := at.Load(); {
 		case e == nil:

@@ -22,7 +22,7 @@ type limitedCount struct {
 }
 
 // limitReached returns the limit that ended the request; empty: none did.
-func (c *call) limitReached() string {
+func (c *activeRequest) limitReached() string {
 	if c.refused != nil && c.refused.isFull() {
 		return c.detailOf(c.refused)
 	}

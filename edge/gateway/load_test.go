@@ -155,7 +155,7 @@ func count(t *testing.T, g *Gateway, prepare func(x *exchange.Exchange), n int) 
 	for range n {
 		prepare(x)
 		g.Serve(x)
-		if e := x.State.(*call).at.endpoint; e != nil {
+		if e := x.State.(*activeRequest).at.endpoint; e != nil {
 			got[e.ID]++
 		} else {
 			got[fmt.Sprint(x.Response.Status)]++

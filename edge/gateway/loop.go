@@ -25,7 +25,7 @@ type loop struct {
 
 // markForwarded adds this federation to CDN-Loop (RFC 8586), whose fields become one: many
 // services that copy fields copy the first of each name.
-func (c *call) markForwarded(header *exchange.Fields, met int) {
+func (c *activeRequest) markForwarded(header *exchange.Fields, met int) {
 	name := c.g.opts.Federation
 	c.passes = 0
 	if met&metLoop == 0 {

@@ -67,7 +67,7 @@ func (o *outcome) evidence() evidence {
 
 // outcomeOf is how the current attempt ended. responded says whether there is a
 // response.
-func (c *call) outcomeOf(failure *exchange.Error, responded bool, now time.Time) outcome {
+func (c *activeRequest) outcomeOf(failure *exchange.Error, responded bool, now time.Time) outcome {
 	o := outcome{failure: failure, responded: responded}
 	if responded {
 		o.bad, o.endless = c.failed(), c.x.Response.ContentLength < 0
@@ -80,7 +80,7 @@ func (c *call) outcomeOf(failure *exchange.Error, responded bool, now time.Time)
 // blame counts a failure against the endpoint, unless the same request has failed at
 // another one before, or the same session here a moment ago. Requests that fail everywhere
 // would otherwise be all that an endpoint of another zone gets from this edge.
-func (c *call) blame(report func(now int64), now time.Time) {
+func (c *activeRequest) blame(report func(now int64), now time.Time) {
 	if c.failedBefore {
 		c.holds.tracker.SiblingResponse(true, now.UnixNano())
 		return
@@ -95,7 +95,7 @@ func (c *call) blame(report func(now int64), now time.Time) {
 
 // learn tells the endpoint's tracker and breaker, and its zone, what an attempt says that
 // ended with a failure or, if that is nil, with a response.
-func (c *call) learn(what evidence, failure *exchange.Error, now time.Time) {
+func (c *activeRequest) learn(what evidence, failure *exchange.Error, now time.Time) {
 	e, g := c.holds, c.g
 	switch what {
 	case evidenceNone:

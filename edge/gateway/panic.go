@@ -11,7 +11,7 @@ import (
 // the one request: it is answered with 500, its places are given back as usual,
 // and the log has the stack. What a transport was doing ends with the exchange.
 // (net/http recovers as well; Envoy dies.)
-func (c *call) recoverPanic() {
+func (c *activeRequest) recoverPanic() {
 	if c.g.opts.OnPanic == nil {
 		return
 	}
@@ -38,7 +38,7 @@ func (c *call) recoverPanic() {
 
 // recoverPanicInDone is deferred where a request is accounted for. What that left
 // behind is not used again.
-func (c *call) recoverPanicInDone() {
+func (c *activeRequest) recoverPanicInDone() {
 	if c.g.opts.OnPanic == nil {
 		return
 	}
@@ -48,7 +48,7 @@ func (c *call) recoverPanicInDone() {
 	}
 }
 
-func (c *call) panicked(cause any) {
+func (c *activeRequest) panicked(cause any) {
 	route := ""
 	if c.route != nil {
 		route = c.route.config.ID

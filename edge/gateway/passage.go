@@ -257,7 +257,7 @@ func (g *Gateway) retire(q *peer) {
 	if err := q.upstream.Close(); err != nil {
 		g.opts.Log.Warn("transport did not close", "edge", q.edge.ID, "error", err)
 	}
-	if moved := g.active.reroute(exchange.ErrZoneLost, q.isAt, (*call).mayMove); moved > 0 {
+	if moved := g.active.reroute(exchange.ErrZoneLost, q.isAt, (*activeRequest).mayMove); moved > 0 {
 		g.metrics.moves.Add(float64(moved))
 		g.opts.Log.Warn("requests moved: the edge that they were sent through is gone", "edge", q.edge.ID, "moved", moved)
 	}

@@ -77,7 +77,7 @@ var (
 // Serve implements [exchange.Handler].
 func (p PeerHandler) Serve(x *exchange.Exchange) {
 	g := p.g
-	c, ok := x.State.(*call)
+	c, ok := x.State.(*activeRequest)
 	if !ok {
 		c = g.newCall(x)
 	}
@@ -96,7 +96,7 @@ func (p PeerHandler) Done(x *exchange.Exchange, err error) { p.g.Done(x, err) }
 
 // receive reads what the other edge says of the request and finds the subset
 // that it names.
-func (g *Gateway) receive(c *call) (hop, *localReply) {
+func (g *Gateway) receive(c *activeRequest) (hop, *localReply) {
 	r := g.routing.Load()
 	c.series = &r.unrouted
 	text, twice := c.identifyHop()
@@ -145,7 +145,7 @@ func (g *Gateway) receive(c *call) (hop, *localReply) {
 // comesFrom reports whether the other side of the connection is the edge that it says it
 // is. Its certificate must bear the edge's id, as common name or DNS name, or be valid for
 // the host at which that edge takes requests.
-func (c *call) comesFrom(id string) bool {
+func (c *activeRequest) comesFrom(id string) bool {
 	conn := c.x.Conn
 	if conn.TLS == nil || len(conn.TLS.PeerCertificates) == 0 {
 		return false
@@ -170,7 +170,7 @@ func (c *call) comesFrom(id string) bool {
 
 // identifyHop says whom the request comes from. All fields but the other edge's
 // word stay as that edge has set them.
-func (c *call) identifyHop() (text string, twice bool) {
+func (c *activeRequest) identifyHop() (text string, twice bool) {
 	x := c.x
 	if remote := x.Conn.Remote.Addr(); remote != c.peer || c.peerText == "" {
 		c.takePeer(c.g, remote)
@@ -201,7 +201,7 @@ type peerAsk struct {
 }
 
 // serveHop has an endpoint of this zone answer the request.
-func (g *Gateway) serveHop(c *call, h *hop) *localReply {
+func (g *Gateway) serveHop(c *activeRequest, h *hop) *localReply {
 	here := hereOf(c.decision.Lane)
 	if here == nil {
 		return &notUsable
@@ -256,7 +256,7 @@ func hereOf(lane *route.Lane) *route.Group {
 
 // pickHere takes an endpoint of this zone and a place in its count. What an
 // instance declares as its capacity holds for what other zones send.
-func (g *Gateway) pickHere(c *call) (candidate, bool) {
+func (g *Gateway) pickHere(c *activeRequest) (candidate, bool) {
 	here := hereOf(c.decision.Lane)
 	if here == nil { // since the request came
 		return candidate{}, false
@@ -293,7 +293,7 @@ func (g *Gateway) pickHere(c *call) (candidate, bool) {
 }
 
 // verdict tells the other edge what became of the request.
-func (g *Gateway) verdict(c *call, v *hopResult) {
+func (g *Gateway) verdict(c *activeRequest, v *hopResult) {
 	if g.peersByID()[c.from] == nil {
 		g.metrics.received.WithLabelValues("unknown", v.outcome).Inc()
 	} else {
@@ -306,7 +306,7 @@ func (g *Gateway) verdict(c *call, v *hopResult) {
 
 // notProcessed answers that the request has reached nobody. The head alone says
 // it: a body would have the sender give up its own.
-func (c *call) notProcessed(r *localReply) {
+func (c *activeRequest) notProcessed(r *localReply) {
 	c.drop()
 	c.leaveService()
 	c.refused, c.plan, c.at = r, nil, candidate{}
@@ -315,7 +315,7 @@ func (c *call) notProcessed(r *localReply) {
 }
 
 // failHop answers that the attempt failed behind its first byte.
-func (g *Gateway) failHop(c *call, failure *exchange.Error) {
+func (g *Gateway) failHop(c *activeRequest, failure *exchange.Error) {
 	c.refused = &replyBroken
 	switch {
 	case errors.Is(failure.Err, exchange.ErrClientGone):

@@ -134,7 +134,7 @@ func (q queues) closeBut(next queues) {
 
 // first finds the endpoint of the first attempt, and waits for a place if need
 // be.
-func (g *Gateway) first(c *call) (candidate, *localReply) {
+func (g *Gateway) first(c *activeRequest) (candidate, *localReply) {
 	if c.route.service.waiting.Load() > 0 {
 		if queue := c.queue(); queue != nil && queue.Waiting() > 0 {
 			return g.wait(c) // else it would take the place of one that waits
@@ -149,7 +149,7 @@ func (g *Gateway) first(c *call) (candidate, *localReply) {
 
 // pickOrWait is pick for a further attempt. If endpoints lack nothing but room, it waits
 // for a place, unless there is a response that can be passed on.
-func (g *Gateway) pickOrWait(c *call, in lanes) (candidate, bool) {
+func (g *Gateway) pickOrWait(c *activeRequest, in lanes) (candidate, bool) {
 	next, ok := g.pick(c, in)
 	if ok || c.x.Response.Status != 0 || c.busyLane() == nil {
 		return next, ok
@@ -161,7 +161,7 @@ func (g *Gateway) pickOrWait(c *call, in lanes) (candidate, bool) {
 }
 
 // refusalOf returns the answer to a request that got no place, nil for one that did.
-func (c *call) refusalOf(how entry) *localReply {
+func (c *activeRequest) refusalOf(how entry) *localReply {
 	if how == entered {
 		c.retryAfter = 0
 		return nil
@@ -178,7 +178,7 @@ func (c *call) refusalOf(how entry) *localReply {
 }
 
 // enter takes a place within the service's limit and at an endpoint.
-func (g *Gateway) enter(c *call) (candidate, entry) {
+func (g *Gateway) enter(c *activeRequest) (candidate, entry) {
 	s := c.route.service
 	if c.plan.most > 0 {
 		u := c.asUpload()
@@ -214,7 +214,7 @@ func (g *Gateway) enter(c *call) (candidate, entry) {
 }
 
 // leaveService gives the place within the service's limit back.
-func (c *call) leaveService() {
+func (c *activeRequest) leaveService() {
 	if s := c.inside; s != nil {
 		c.inside = nil
 		c.upload.leaveService()
@@ -225,14 +225,14 @@ func (c *call) leaveService() {
 
 // busyLane returns the lane in which an endpoint for the request lacks nothing but room,
 // or has that now; nil: none.
-func (c *call) busyLane() *route.Lane {
+func (c *activeRequest) busyLane() *route.Lane {
 	w := walk{decision: c.decision, tried: c.tried, failed: len(c.tried), excluded: c.excluded, here: c.from != ""}
 	return w.busyLane()
 }
 
 // queue returns where the request waits for a place: in the lane that it would take if
 // there were room. nil: it must not wait.
-func (c *call) queue() *admission.Queue {
+func (c *activeRequest) queue() *admission.Queue {
 	if c.from != "" && !c.ask.waits {
 		return nil
 	}
@@ -258,7 +258,7 @@ func (c *call) queue() *admission.Queue {
 }
 
 // wait has the request wait its turn for a place.
-func (g *Gateway) wait(c *call) (candidate, *localReply) {
+func (g *Gateway) wait(c *activeRequest) (candidate, *localReply) {
 	s := c.route.service
 	s.waiting.Add(1) // before it looks for a place: who gives one back looks here after that
 	defer s.waiting.Add(-1)
@@ -277,7 +277,7 @@ func (g *Gateway) wait(c *call) (candidate, *localReply) {
 }
 
 // waitInQueue waits in a queue. closed: a new configuration has no such queue.
-func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, refused *localReply, closed bool) {
+func (g *Gateway) waitInQueue(c *activeRequest, queue *admission.Queue) (next candidate, refused *localReply, closed bool) {
 	service := c.route.service.name
 	c.retryAfter = retryIn
 	waiter, err := queue.Join()
@@ -322,7 +322,7 @@ func (g *Gateway) waitInQueue(c *call, queue *admission.Queue) (next candidate, 
 }
 
 // interrupted ends a request that was cancelled before an attempt.
-func (c *call) interrupted(cause error) *localReply {
+func (c *activeRequest) interrupted(cause error) *localReply {
 	if errors.Is(cause, exchange.ErrClientGone) {
 		return &replyGone
 	}

@@ -408,7 +408,7 @@ func TestBusyCanaryUnderLoad(t *testing.T) {
 			for range 500 {
 				prepare(x)
 				g.Serve(x)
-				if rung := x.State.(*call).at.rung; x.Response.Status != 200 || rung != route.RungCanaryLocal && rung != route.RungCanaryCrossZone {
+				if rung := x.State.(*activeRequest).at.rung; x.Response.Status != 200 || rung != route.RungCanaryLocal && rung != route.RungCanaryCrossZone {
 					t.Errorf("status %d on %s", x.Response.Status, rung)
 				}
 				g.Done(x, nil)

@@ -19,10 +19,10 @@ type rewriting struct {
 	text []byte
 }
 
-var _ rewrite.Values = (*call)(nil)
+var _ rewrite.Values = (*activeRequest)(nil)
 
 // rewriter is that of the request's route, nil for none.
-func (c *call) rewriter() *rewrite.Rewriter {
+func (c *activeRequest) rewriter() *rewrite.Rewriter {
 	if !c.route.seldom {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (c *call) rewriter() *rewrite.Rewriter {
 
 // rewritePath gives the request the path and the fixed host that the upstream
 // is to see.
-func (c *call) rewritePath() *localReply {
+func (c *activeRequest) rewritePath() *localReply {
 	w := c.rewriter()
 	if w == nil {
 		return nil
@@ -50,7 +50,7 @@ func (c *call) rewritePath() *localReply {
 }
 
 // rewriteHost gives the request the host of the endpoint that is tried.
-func (c *call) rewriteHost(address string) {
+func (c *activeRequest) rewriteHost(address string) {
 	if w := c.rewriter(); w != nil && w.Host == rewrite.HostUpstream {
 		c.x.Request.Authority = address
 	}
@@ -58,7 +58,7 @@ func (c *call) rewriteHost(address string) {
 
 // rewriteRequest changes the request's fields, once for all attempts: what it
 // is decided on is known, and the edge's own fields are there.
-func (c *call) rewriteRequest() {
+func (c *activeRequest) rewriteRequest() {
 	w := c.rewriter()
 	if w == nil {
 		return
@@ -74,7 +74,7 @@ func (c *call) rewriteRequest() {
 }
 
 // rewriteResponse changes the fields of an answer, whoever gave it.
-func (c *call) rewriteResponse() {
+func (c *activeRequest) rewriteResponse() {
 	if c.route == nil {
 		return
 	}
@@ -94,7 +94,7 @@ func (c *call) rewriteResponse() {
 
 // put appends the field of a change, unless its value came out empty or cannot
 // stand in a header.
-func (c *call) put(h *exchange.Fields, change *rewrite.Change) {
+func (c *activeRequest) put(h *exchange.Fields, change *rewrite.Change) {
 	value, constant := change.Value.Constant()
 	if !constant {
 		start := len(c.text)
@@ -110,7 +110,7 @@ func (c *call) put(h *exchange.Fields, change *rewrite.Change) {
 }
 
 // Value implements [rewrite.Values].
-func (c *call) Value(v rewrite.Variable) string {
+func (c *activeRequest) Value(v rewrite.Variable) string {
 	switch v {
 	case rewrite.VariableRequestID:
 		return c.id
@@ -148,7 +148,7 @@ func (c *call) Value(v rewrite.Variable) string {
 }
 
 // asked is the host and path that the client asked for.
-func (c *call) asked() (host, path string) {
+func (c *activeRequest) asked() (host, path string) {
 	if c.askedPath != "" {
 		return c.askedHost, c.askedPath
 	}
@@ -156,7 +156,7 @@ func (c *call) asked() (host, path string) {
 }
 
 // endRewriting forgets the request.
-func (c *call) endRewriting() {
+func (c *activeRequest) endRewriting() {
 	c.askedHost, c.askedPath = "", ""
 	if c.text = c.text[:0]; cap(c.text) > maxRewriteText {
 		c.text = nil

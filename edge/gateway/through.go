@@ -37,7 +37,7 @@ type excludedGroup struct {
 // that edge's to judge: nothing of what happens here is held against them. Only
 // edges of the zone stand between an attempt and the next group of the ladder,
 // so that a second one is tried within the attempt.
-func (g *Gateway) through(c *call, to candidate) *exchange.Error {
+func (g *Gateway) through(c *activeRequest, to candidate) *exchange.Error {
 	c.at, c.holds, c.failure = to, to.endpoint.Runtime.(*endpoint), nil
 	passage := to.permit.peer.asEndpoint.zone.Load().peers
 	if c.left == to.permit.peer {
@@ -72,7 +72,7 @@ func (g *Gateway) through(c *call, to candidate) *exchange.Error {
 // a candidate, its edges and its endpoints together: one where the lane has
 // another zone, which comes next, and all but the last lane's where there is a lane
 // to fall back to.
-func (c *call) share(to candidate) int {
+func (c *activeRequest) share(to candidate) int {
 	left := c.mostUnwritten() - c.unwritten
 	switch {
 	case c.hasOther(c.laneOf(to), to.group):
@@ -84,14 +84,14 @@ func (c *call) share(to candidate) int {
 }
 
 // fallsBack reports whether another lane than a candidate's may yet answer.
-func (c *call) fallsBack(to candidate) bool {
+func (c *activeRequest) fallsBack(to candidate) bool {
 	return c.laneOf(to) == c.decision.Lane && c.hasOther(c.decision.Fallback, nil)
 }
 
 // shutOut notes that there is no way into a candidate's group, and that the lane's last
 // attempt is for an endpoint that this edge reaches itself, if the lane has one: further
 // edges, which may know of no endpoint, must not keep the request from it.
-func (c *call) shutOut(to candidate) {
+func (c *activeRequest) shutOut(to candidate) {
 	c.excluded = append(c.excluded, excludedGroup{to.group, to.rung == route.RungPanic})
 	if c.unwritten != maxUnsent-1 {
 		return
@@ -109,7 +109,7 @@ func (c *call) shutOut(to candidate) {
 
 // hop sends the request to the edge that was picked, for which so many attempts
 // may write nothing, and counts those.
-func (g *Gateway) hop(c *call, to candidate, tries int) *exchange.Error {
+func (g *Gateway) hop(c *activeRequest, to candidate, tries int) *exchange.Error {
 	timeouts := c.x.Timeouts
 	failure := g.sendHop(c, to, tries)
 	if failure == nil {
@@ -123,7 +123,7 @@ func (g *Gateway) hop(c *call, to candidate, tries int) *exchange.Error {
 	return failure
 }
 
-func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
+func (g *Gateway) sendHop(c *activeRequest, to candidate, tries int) *exchange.Error {
 	x, q := c.x, c.at.permit.peer
 	moveable := c.moveable(to)
 	if moveable && c.awaitPeer(q) {
@@ -147,7 +147,7 @@ func (g *Gateway) sendHop(c *call, to candidate, tries int) *exchange.Error {
 }
 
 // awaitPeer is await for another edge.
-func (c *call) awaitPeer(q *peer) (lost bool) {
+func (c *activeRequest) awaitPeer(q *peer) (lost bool) {
 	c.awaitedEndpoint.Store(&q.asEndpoint)
 	if !q.asEndpoint.zone.Load().demoted.Load() && !q.gone.Load() {
 		return false
@@ -159,7 +159,7 @@ func (c *call) awaitPeer(q *peer) (lost bool) {
 // stretch has this edge wait a little longer than the other one, which also has
 // to connect to an endpoint, or to several, before it counts the time for the
 // answer's head. What bounds the request as a whole it is told.
-func (c *call) stretch(to candidate) {
+func (c *activeRequest) stretch(to candidate) {
 	x := c.x
 	reach := cmp.Or(c.connect, hopSlack)
 	if p := to.endpoint.Protocol; p == federation.HTTPS || p == federation.H2 {
@@ -186,7 +186,7 @@ func (c *call) stretch(to candidate) {
 }
 
 // hopValue says what the other edge has to know.
-func (c *call) hopValue(to candidate, tries int) string {
+func (c *activeRequest) hopValue(to candidate, tries int) string {
 	x := c.x
 	h := hop{
 		from: c.g.opts.Edge, hops: 1, service: c.route.service.name, panicking: to.rung == route.RungPanic,
@@ -228,7 +228,7 @@ func (c *call) hopValue(to candidate, tries int) string {
 }
 
 // laneOf is the lane that a candidate was found in.
-func (c *call) laneOf(to candidate) *route.Lane {
+func (c *activeRequest) laneOf(to candidate) *route.Lane {
 	if to.rung == route.RungBaselineLocal || to.rung == route.RungBaselineCrossZone {
 		if c.decision.Fallback != nil {
 			return c.decision.Fallback
@@ -238,7 +238,7 @@ func (c *call) laneOf(to candidate) *route.Lane {
 }
 
 // unreached judges an edge that gave no answer.
-func (g *Gateway) unreached(c *call, q *peer, failure *exchange.Error) *exchange.Error {
+func (g *Gateway) unreached(c *activeRequest, q *peer, failure *exchange.Error) *exchange.Error {
 	now := time.Now()
 	o := c.outcomeOf(failure, false, now)
 	switch o.evidence() {
@@ -261,7 +261,7 @@ func (g *Gateway) unreached(c *call, q *peer, failure *exchange.Error) *exchange
 }
 
 // answered takes the other edge's word on what became of the request.
-func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
+func (g *Gateway) answered(c *activeRequest, q *peer, to candidate) *exchange.Error {
 	x := c.x
 	q.succeeded()
 	text, _ := x.Response.Header.Get(exchange.FieldXGrayHop)
@@ -318,7 +318,7 @@ func (g *Gateway) answered(c *call, q *peer, to candidate) *exchange.Error {
 
 // metInstance puts the instance that the other edge took in the place of the one
 // that was picked here, which stood for the subset.
-func (c *call) metInstance(to candidate, id string) {
+func (c *activeRequest) metInstance(to candidate, id string) {
 	snap := c.g.snapshot.Load()
 	e := snap.Endpoint(federation.Key{Service: c.route.service.name, ID: id})
 	if e == nil || e.Zone != to.group.Zone {

@@ -55,7 +55,7 @@ const silence = 24 * time.Hour
 // The head, per-try and total timeouts of an upload begin when it has been sent completely,
 // as Envoy's route timeout does. A gRPC request may be a stream, so that its client may be
 // silent for the idle time. A grpc-timeout of the client bounds the whole.
-func (c *call) setTiming() *localReply {
+func (c *activeRequest) setTiming() *localReply {
 	x, r := c.x, c.route
 	x.Timeouts = r.timeouts
 	c.timing = timing{connect: r.timeouts.Connect}
@@ -84,7 +84,7 @@ func (c *call) setTiming() *localReply {
 }
 
 // boundSending has the time for the response begin when the request has been sent.
-func (c *call) boundSending() {
+func (c *activeRequest) boundSending() {
 	c.sending = true
 	head := &c.x.Timeouts.Head
 	for _, bound := range [...]time.Duration{c.route.config.PerTry, c.route.total} {
@@ -104,7 +104,7 @@ func soonest(a, b time.Time) time.Time {
 
 // startAttempt sets the deadline of an attempt, and forgets that the client kept the
 // one before waiting.
-func (c *call) startAttempt() {
+func (c *activeRequest) startAttempt() {
 	x := c.x
 	c.upload.broken.Store(false)
 	if c.sending {
@@ -125,7 +125,7 @@ func (c *call) startAttempt() {
 }
 
 // isShort reports whether less than half is left of what the first attempt may take.
-func (c *call) isShort(perTry time.Duration) bool {
+func (c *activeRequest) isShort(perTry time.Duration) bool {
 	if c.requestDeadline.IsZero() {
 		return false
 	}
@@ -137,7 +137,7 @@ func (c *call) isShort(perTry time.Duration) bool {
 }
 
 // headCame sets what bounds the rest of an answer whose head is there.
-func (c *call) headCame(e *endpoint) {
+func (c *activeRequest) headCame(e *endpoint) {
 	x := c.x
 	if x.Response.Tunnel != nil || isStream(x.Request.Method, &x.Response) {
 		c.streamEndpoint.Store(e)
@@ -172,19 +172,19 @@ func isEventStream(contentType string) bool {
 }
 
 // late reports whether the time for all attempts is over.
-func (c *call) late() bool {
+func (c *activeRequest) late() bool {
 	return !c.requestDeadline.IsZero() && !time.Now().Before(c.requestDeadline)
 }
 
 // overdue reports whether the time that a gRPC client gave is over: what fails
 // after that speaks against no endpoint.
-func (c *call) overdue(now time.Time) bool {
+func (c *activeRequest) overdue(now time.Time) bool {
 	return !c.clientDeadline.IsZero() && !now.Before(c.clientDeadline)
 }
 
 // settingBehind returns the setting that ended a wait, as people are to find it; empty: none did,
 // or it is a setting of the edge that sent the request here, which names it.
-func (c *call) settingBehind(f *exchange.Error) string {
+func (c *activeRequest) settingBehind(f *exchange.Error) string {
 	if !f.Timeout || c.route == nil || c.from != "" {
 		return ""
 	}

@@ -14,13 +14,13 @@ import (
 // and a zone that is lost has it moved on. (Envoy has
 // close_connections_on_host_health_failure, off by default, without the retry.)
 func (g *Gateway) unreachable(lost func(*endpoint) bool) {
-	g.metrics.moves.Add(float64(g.active.reroute(exchange.ErrUnreachable, lost, (*call).mayLeave)))
+	g.metrics.moves.Add(float64(g.active.reroute(exchange.ErrUnreachable, lost, (*activeRequest).mayLeave)))
 }
 
 // mayLeave reports whether a waiting request will be tried elsewhere by the rules
 // of what broke off, and takes that out of the retry budget. Where another edge
 // has sent the request here, the rules and the budget are that edge's.
-func (c *call) mayLeave() bool {
+func (c *activeRequest) mayLeave() bool {
 	switch {
 	case !c.hasOther(c.decision.Lane, nil) && !c.hasOther(c.decision.Fallback, nil) && !c.hasOtherWay():
 		return false
@@ -33,20 +33,20 @@ func (c *call) mayLeave() bool {
 // mayMove reports whether a waiting request is taken from a zone or an edge that gossip considers
 // dead. One that was sent to another edge stays where no other zone or edge would take
 // it: it could only fail, and a busy edge may look dead for a moment.
-func (c *call) mayMove() bool {
+func (c *activeRequest) mayMove() bool {
 	return c.at.permit.peer == nil || c.hasOther(c.decision.Lane, c.at.group) || c.hasOther(c.decision.Fallback, nil) || c.hasOtherWay()
 }
 
 // hasOtherWay reports whether another edge leads to the endpoint that the request
 // waits for.
-func (c *call) hasOtherWay() bool {
+func (c *activeRequest) hasOtherWay() bool {
 	q := c.at.permit.peer
 	return q != nil && c.holds.admitsIgnoringLimits() && q.asEndpoint.zone.Load().peers.hasOther(q)
 }
 
 // hasOther reports whether a lane has an endpoint, outside of a group, that would
 // take the request and was not tried; nil has none.
-func (c *call) hasOther(lane *route.Lane, outside *route.Group) bool {
+func (c *activeRequest) hasOther(lane *route.Lane, outside *route.Group) bool {
 	if lane == nil {
 		return false
 	}

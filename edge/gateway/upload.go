@@ -45,7 +45,7 @@ const maxReceiving = 4096
 
 // receiveBody waits for a small body before the request takes anybody's place. The time
 // for the response begins after that. waited: the configuration may be another one now.
-func (c *call) receiveBody() (waited bool, _ *localReply) {
+func (c *activeRequest) receiveBody() (waited bool, _ *localReply) {
 	body, ok := c.x.Request.Body.(exchange.Receiver)
 	if !ok || c.isGRPC() || c.complete() {
 		return false, nil
@@ -65,9 +65,9 @@ func (c *call) receiveBody() (waited bool, _ *localReply) {
 
 // isGRPC reports whether the request may be a gRPC call, whatever it says itself: they come
 // by HTTP/2.
-func (c *call) isGRPC() bool { return c.grpc && c.x.Request.Proto == exchange.HTTP2 }
+func (c *activeRequest) isGRPC() bool { return c.grpc && c.x.Request.Proto == exchange.HTTP2 }
 
-func (c *call) watchUpload() {
+func (c *activeRequest) watchUpload() {
 	body := c.x.Request.Body
 	c.upload.whole = c.complete()
 	if body == nil {
@@ -90,7 +90,7 @@ func (c *call) watchUpload() {
 
 // complete reports whether all of the request has come, and nothing of its body was
 // pulled. No transport may have the body.
-func (c *call) complete() bool {
+func (c *activeRequest) complete() bool {
 	if c.x.Request.Body == nil {
 		return true
 	}
@@ -101,7 +101,7 @@ func (c *call) complete() bool {
 // replayable reports whether the request can be sent once more from its beginning. After
 // a response that is so only if the body had come completely before: the transport may
 // still be sending any other.
-func (c *call) replayable(responded bool) bool {
+func (c *activeRequest) replayable(responded bool) bool {
 	if responded {
 		return c.upload.whole
 	}
@@ -112,14 +112,14 @@ func (c *call) replayable(responded bool) bool {
 // stalled reports whether a failure is a timeout that the client caused, because the
 // rest of its request did not come. It is not if the transport could not connect, or has
 // put the whole body back: it had stopped a pull before.
-func (c *call) stalled(failure *exchange.Error) bool {
+func (c *activeRequest) stalled(failure *exchange.Error) bool {
 	return failure.Timeout && failure.Fault == exchange.FaultUpstream && failure.Phase != exchange.PhaseConnect &&
 		c.upload.broken.Load() && !c.complete()
 }
 
 // asUpload returns the request's upload if it takes the place of one, else nil. A gRPC
 // call may last for as long as it likes, where endpoints speak HTTP/2.
-func (c *call) asUpload() *upload {
+func (c *activeRequest) asUpload() *upload {
 	if c.upload.whole || c.isGRPC() && c.plan.http2 || c.complete() {
 		return nil
 	}

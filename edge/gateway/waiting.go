@@ -15,14 +15,14 @@ import (
 // exchange.
 type activeRequests struct {
 	mu       sync.Mutex
-	requests []weak.Pointer[call] // mu
-	sweep    int                  // mu; the length at which the dead are dropped
+	requests []weak.Pointer[activeRequest] // mu
+	sweep    int                           // mu; the length at which the dead are dropped
 	// claimed stands in call.awaits or call.lasts while the call is being moved
 	// or ended.
 	claimed endpoint
 }
 
-func (w *activeRequests) add(c *call) {
+func (w *activeRequests) add(c *activeRequest) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.requests) >= max(w.sweep, 1024) {
@@ -42,7 +42,7 @@ func (w *activeRequests) add(c *call) {
 // reroute cancels, with the given cause, every request that can be tried again and
 // waits for an endpoint of which lost says so, unless may says no; nil: it never
 // does. It returns how many these are.
-func (w *activeRequests) reroute(cause error, lost func(*endpoint) bool, may func(*call) bool) int {
+func (w *activeRequests) reroute(cause error, lost func(*endpoint) bool, may func(*activeRequest) bool) int {
 	moved := 0
 	for _, c := range w.list() {
 		if c.move(cause, lost, may) {
@@ -52,7 +52,7 @@ func (w *activeRequests) reroute(cause error, lost func(*endpoint) bool, may fun
 	return moved
 }
 
-func (c *call) move(cause error, lost func(*endpoint) bool, may func(*call) bool) bool {
+func (c *activeRequest) move(cause error, lost func(*endpoint) bool, may func(*activeRequest) bool) bool {
 	for {
 		e := c.awaitedEndpoint.Load()
 		switch {
@@ -74,10 +74,10 @@ func (c *call) move(cause error, lost func(*endpoint) bool, may func(*call) bool
 }
 
 // list is all calls there are.
-func (w *activeRequests) list() []*call {
+func (w *activeRequests) list() []*activeRequest {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	calls := make([]*call, 0, len(w.requests))
+	calls := make([]*activeRequest, 0, len(w.requests))
 	for _, p := range w.requests {
 		if c := p.Value(); c != nil {
 			calls = append(calls, c)
@@ -89,7 +89,7 @@ func (w *activeRequests) list() []*call {
 // await says what the call waits for from now on. It reports whether the zone
 // or the endpoint is known to be lost already: whoever looked for waiting calls
 // may have missed this one. It waits for nothing then.
-func (c *call) await(e *endpoint) (lost bool) {
+func (c *activeRequest) await(e *endpoint) (lost bool) {
 	c.awaitedEndpoint.Store(e)
 	if !e.zone.Load().demoted.Load() && !e.tracker.Ejected() {
 		return false
@@ -99,4 +99,4 @@ func (c *call) await(e *endpoint) (lost bool) {
 }
 
 // arrive ends the waiting and reports whether the call was moved meanwhile.
-func (c *call) arrive() (moved bool) { return !c.detach(&c.awaitedEndpoint) }
+func (c *activeRequest) arrive() (moved bool) { return !c.detach(&c.awaitedEndpoint) }

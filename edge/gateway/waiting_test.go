@@ -84,7 +84,7 @@ func TestMovingRacesWithAnswers(t *testing.T) {
 				g.active.reroute(exchange.ErrZoneLost, func(e *endpoint) bool { return e.zone.Load() == lost }, nil)
 			}
 			// What is claimed and given back goes on as if nothing had been.
-			g.active.reroute(exchange.ErrUnreachable, func(*endpoint) bool { return true }, func(*call) bool { return false })
+			g.active.reroute(exchange.ErrUnreachable, func(*endpoint) bool { return true }, func(*activeRequest) bool { return false })
 			runtime.Gosched()
 		}
 	})
@@ -99,10 +99,10 @@ func TestMovingRacesWithAnswers(t *testing.T) {
 				if x.Response.Status != 200 || x.Cause() != nil {
 					t.Errorf("status %d, cause %v", x.Response.Status, x.Cause())
 				}
-				moved.Add(int64(x.State.(*call).retries))
+				moved.Add(int64(x.State.(*activeRequest).retries))
 				answered.Add(1)
 				g.Done(x, nil)
-				if c := x.State.(*call); c.awaitedEndpoint.Load() != nil {
+				if c := x.State.(*activeRequest); c.awaitedEndpoint.Load() != nil {
 					t.Error("still waits")
 				}
 			}
@@ -118,7 +118,7 @@ func TestMovingRacesWithAnswers(t *testing.T) {
 
 // claimed is a request that somebody has claimed while it waits, and where it
 // waits.
-func claimed(t *testing.T, upstream *claimUpstream) (c *call, at *endpoint, served chan struct{}) {
+func claimed(t *testing.T, upstream *claimUpstream) (c *activeRequest, at *endpoint, served chan struct{}) {
 	t.Helper()
 	g, prepare, x := pipeline(t, func(_ *Config, o *Options) {
 		patient(t)(o)

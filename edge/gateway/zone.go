@@ -104,7 +104,7 @@ func (g *Gateway) setDemoted(z *zone, demoted bool) {
 		g.replan(z)
 		return
 	}
-	moved := g.active.reroute(exchange.ErrZoneLost, func(e *endpoint) bool { return e.zone.Load() == z }, (*call).mayMove)
+	moved := g.active.reroute(exchange.ErrZoneLost, func(e *endpoint) bool { return e.zone.Load() == z }, (*activeRequest).mayMove)
 	g.metrics.demoted(moved)
 	g.opts.Log.Warn("zone demoted: its edges are dead and an endpoint failed", "zone", z.name, "moved", moved)
 	g.replan(z)
