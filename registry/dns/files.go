@@ -1,9 +1,7 @@
 package dns
 
 import (
-	"bufio"
 	"errors"
-	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
@@ -13,8 +11,8 @@ import (
 	"time"
 )
 
-// resolvConf is what resolv.conf(5) says, with the limits and defaults of the
-// standard library.
+// resolvConf is the content of resolv.conf(5), with the limits and defaults of the standard
+// library.
 type resolvConf struct {
 	servers  []netip.AddrPort
 	search   []string // with a final dot
@@ -25,7 +23,7 @@ type resolvConf struct {
 
 const maxServers = 3
 
-// readResolvConf reads a file; one that does not exist says nothing.
+// readResolvConf reads a file. If it does not exist, the defaults apply.
 func readResolvConf(path string) (*resolvConf, error) {
 	c := &resolvConf{ndots: 1, timeout: 5 * time.Second, attempts: 2}
 	err := eachLine(path, func(fields []string) {
@@ -72,24 +70,23 @@ func (c *resolvConf) option(text string) {
 	}
 }
 
-// candidates are the names to try for a host, in order: a name with fewer than
-// ndots dots is tried under the search list first.
+// candidates returns the names to try for a host, in order. A host with fewer than ndots dots is
+// tried with the search list first.
 func (c *resolvConf) candidates(host string) []string {
 	const maxName = 254 // with the final dot
 	names := make([]string, 0, len(c.search)+1)
 	for _, suffix := range c.search {
 		names = append(names, host+"."+suffix)
 	}
-	if asItIs := host + "."; strings.Count(host, ".") >= c.ndots {
-		names = slices.Insert(names, 0, asItIs)
+	if absolute := host + "."; strings.Count(host, ".") >= c.ndots {
+		names = slices.Insert(names, 0, absolute)
 	} else {
-		names = append(names, asItIs)
+		names = append(names, absolute)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return len(name) > maxName })
 }
 
-// readHosts returns the addresses that a file in the format of hosts(5) gives
-// a host, by family.
+// readHosts returns a host's addresses by family, from a file in the format of hosts(5).
 func readHosts(path, host string) (addrs [2][]netip.Addr, err error) {
 	err = eachLine(path, func(fields []string) {
 		if !slices.ContainsFunc(fields[1:], func(name string) bool {
@@ -115,24 +112,16 @@ func readHosts(path, host string) (addrs [2][]netip.Addr, err error) {
 
 // eachLine calls use with the fields of every line that has any.
 func eachLine(path string, use func(fields []string)) error {
-	file, err := os.Open(path)
+	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
-	}
-	defer file.Close()
-	lines := bufio.NewScanner(file)
-	for lines.Scan() {
-		line, _, _ := strings.Cut(lines.Text(), "#")
+	for line := range strings.Lines(string(data)) {
+		line, _, _ = strings.Cut(line, "#")
 		line, _, _ = strings.Cut(line, ";")
 		if fields := strings.Fields(line); len(fields) > 0 {
 			use(fields)
 		}
 	}
-	if err := lines.Err(); err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
-	}
-	return nil
+	return err
 }

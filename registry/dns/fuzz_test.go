@@ -33,7 +33,7 @@ func FuzzParse(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, message []byte, six bool) {
-		q := question{name: dnsmessage.MustNewName("api.example."), family: ipv4}
+		q := question{name: "api.example.", family: ipv4}
 		if six {
 			q.family = ipv6
 		}

@@ -10,11 +10,10 @@ import (
 )
 
 const (
-	// hostsTTL is how long an answer of the hosts file counts, as in the standard
-	// library.
+	// hostsTTL is how long an entry of the hosts file is used, as in the standard library.
 	hostsTTL = 5 * time.Second
-	// skippedTTL bounds how long addresses count when a candidate before theirs
-	// failed: that one may have the right addresses once it answers.
+	// skippedTTL limits how long addresses are used if an earlier candidate failed. That candidate may
+	// have the right addresses once it answers.
 	skippedTTL = 30 * time.Second
 )
 
@@ -50,18 +49,18 @@ var errPanicked = errors.New("the lookup panicked")
 // skips candidates that fail, as glibc and the standard library do: a broken
 // search domain does not hide the name itself. Only a failure of known, which the
 // last addresses belong to, ends the lookup: the next candidate may be another
-// host. onPanic gets a panic over one family, which leaves the other its answer.
+// host. A panic goes to onPanic and fails only the lookup of that family.
 func (c *resolvConf) lookup(ctx context.Context, host, known string, onPanic guard.Handler) answers {
 	out := answers{{outcome: absent}, {outcome: absent}}
 	var skipped answers  // of the last candidate that failed
 	knownAbsent := false // then the last addresses are wrong, whatever else failed
 	for _, name := range c.candidates(host) {
 		now := answers{{err: errPanicked}, {err: errPanicked}}
-		var wait sync.WaitGroup
+		var queries sync.WaitGroup
 		for family := range now {
-			wait.Go(func() { onPanic.Do(func() { now[family] = c.ask(ctx, name, family) }) })
+			queries.Go(func() { onPanic.Do(func() { now[family] = c.ask(ctx, name, family) }) })
 		}
-		wait.Wait()
+		queries.Wait()
 		switch {
 		case now.found():
 			if skipped.err() != nil {
@@ -85,7 +84,7 @@ func (c *resolvConf) lookup(ctx context.Context, host, known string, onPanic gua
 	return out
 }
 
-// shorter is the lower of two TTLs of which 0 says nothing.
+// shorter returns the lower of two TTLs. 0 means unknown.
 func shorter(a, b time.Duration) time.Duration {
 	if a == 0 || b == 0 {
 		return max(a, b)

@@ -2,28 +2,20 @@ package dns
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"time"
 
-	"golang.org/x/net/dns/dnsmessage"
+	"github.com/miekg/dns"
 )
 
-// ask puts a question to the servers, one after the other, and follows aliases
-// whose target was not in the answer.
+// ask resolves one family of a name. It asks again for aliases whose target is not in the answer.
 func (c *resolvConf) ask(ctx context.Context, candidate string, family int) answer {
 	name, ttl := candidate, maxTTL
 	for range maxChain {
-		parsed, err := dnsmessage.NewName(name)
-		if err != nil {
-			return answer{err: fmt.Errorf("resolve %q: %w", name, err)}
-		}
-		r, err := c.askServers(ctx, question{parsed, family})
+		r, err := c.askServers(ctx, question{name, family})
 		switch {
 		case err != nil:
 			return answer{err: err}
@@ -49,7 +41,7 @@ func (c *resolvConf) askServers(ctx context.Context, q question) (reply, error) 
 			if err == nil {
 				return r, nil
 			}
-			last = fmt.Errorf("ask %s for %s of %s: %w", server, q.recordType().String()[len("Type"):], q.name, err)
+			last = fmt.Errorf("ask %s for %s of %s: %w", server, dns.Type(q.recordType()), q.name, err)
 			if ctx.Err() != nil {
 				return reply{}, last
 			}
@@ -58,8 +50,8 @@ func (c *resolvConf) askServers(ctx context.Context, q question) (reply, error) 
 	return reply{}, last
 }
 
-// exchange asks one server once. The socket is connected, from a port of the
-// system's choice: the kernel drops what others send.
+// exchange asks one server once. The socket is connected, so the kernel drops datagrams from
+// others. Unlike [dns.Client], it returns as soon as ctx ends, and ignores forged answers.
 func exchange(ctx context.Context, network string, server netip.AddrPort, q question, timeout time.Duration) (reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -71,47 +63,21 @@ func exchange(ctx context.Context, network string, server netip.AddrPort, q ques
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reading and writing
 	defer stop()
 
-	id := uint16(rand.Uint32())
-	message, err := q.pack(id)
-	if err != nil {
-		return reply{}, fmt.Errorf("pack the question: %w", err)
-	}
-	if network == "tcp" {
-		return q.overTCP(conn, message, id)
-	}
-	if _, err := conn.Write(message[2:]); err != nil {
+	query := new(dns.Msg).SetQuestion(q.name, q.recordType()).SetEdns0(udpSize, false)
+	framed := dns.Conn{Conn: conn, UDPSize: udpSize}
+	if err := framed.WriteMsg(query); err != nil {
 		return reply{}, err
 	}
-	buffer := make([]byte, udpSize)
 	for {
-		n, err := conn.Read(buffer)
-		if err != nil {
+		message, err := framed.ReadMsgHeader(nil)
+		if err != nil && !errors.Is(err, dns.ErrShortRead) {
 			return reply{}, err
 		}
-		r, err := q.parse(buffer[:n], id)
-		if errors.Is(err, errNotOurs) {
-			continue // a late answer, or a guess
+		// A datagram that does not match is late or forged. The real answer may follow.
+		if r, err := q.parse(message, query.Id); network == "tcp" || !errors.Is(err, errMismatch) {
+			return r, err
 		}
-		return r, err
 	}
-}
-
-// overTCP sends the message, which has room for its length in front, and reads
-// one answer.
-func (q question) overTCP(conn net.Conn, message []byte, id uint16) (reply, error) {
-	binary.BigEndian.PutUint16(message, uint16(len(message)-2))
-	if _, err := conn.Write(message); err != nil {
-		return reply{}, err
-	}
-	var length [2]byte
-	if _, err := io.ReadFull(conn, length[:]); err != nil {
-		return reply{}, err
-	}
-	buffer := make([]byte, binary.BigEndian.Uint16(length[:]))
-	if _, err := io.ReadFull(conn, buffer); err != nil {
-		return reply{}, err
-	}
-	return q.parse(buffer, id)
 }
 
 // routable reports whether this machine has a route to the address. Connecting

@@ -1,64 +1,95 @@
-// Package dns finds the instances behind upstreams that are URLs: it resolves
-// their hosts, again at each TTL, without asking for anybody else's cache.
+// Package dns resolves the hosts of upstreams that are URLs, and resolves them again at each TTL.
 //
-// It asks by itself, because the standard library's resolver does not tell
-// TTLs. It goes by hosts(5) and resolv.conf(5) as that one does: nameservers,
-// search list, ndots, timeout and attempts; other sources of nsswitch.conf are
-// not asked.
+// It sends its own queries, because the standard library's resolver does not report TTLs. Like
+// that resolver it follows hosts(5) and resolv.conf(5): nameservers, search list, ndots, timeout
+// and attempts. It does not use the other sources of nsswitch.conf.
 package dns
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/guard"
+	"github.com/grayfed/grayfed/federation/wait"
 )
+
+// maxLookups limits the lookups in progress.
+const maxLookups = 32
+
+// Sink receives the resolved instances.
+type Sink interface {
+	// ReplaceLocal replaces all instances of a source.
+	ReplaceLocal(source string, instances []*federation.Instance)
+	// DenyAddress returns why an address in a zone may get no requests, or "" if it may.
+	DenyAddress(zone, address string) string
+}
+
+var _ Sink = (*federation.Catalog)(nil)
+
+// Options configure a [Resolver].
+type Options struct {
+	Sink Sink
+	// Locality and Owner are this edge's locality and id. Resolved instances carry them.
+	Locality federation.Locality
+	Owner    string
+	// Servers, if set, replace the servers in ResolvConf. They are asked in this order.
+	Servers []netip.AddrPort
+	// ResolvConf and Hosts are read for each lookup. They default to /etc/resolv.conf and /etc/hosts.
+	ResolvConf, Hosts string
+
+	Log        *slog.Logger
+	Registerer prometheus.Registerer // nil: no metrics
+	// OnPanic receives the panics of lookups, which then count as failed.
+	OnPanic guard.Handler
+}
 
 // Resolver keeps the catalog's instances of URL upstreams up to date.
 type Resolver struct {
 	opts    Options
-	metrics *metrics
-	slots   chan struct{} // one a lookup under way
+	metrics metrics
+	slots   chan struct{} // one for each lookup in progress
 	changed chan struct{}
 
-	// What tests steer.
+	// Tests replace these.
 	pause    func(ctx context.Context, d time.Duration) bool
 	routable func(addr netip.Addr) bool
 
-	literals map[string]Upstream // by service; of the caller of SetUpstreams
+	literals map[string]Upstream // by service; only SetUpstreams uses it
 
 	mu    sync.Mutex
-	names map[string]Upstream // guarded by mu: by service, as they shall be
+	names map[string]Upstream // guarded by mu: by service, the hosts to resolve
 }
 
 // New returns a resolver without upstreams. [Resolver.Run] does its work.
 func New(o Options) (*Resolver, error) {
-	o = o.withDefaults()
-	if err := o.validate(); err != nil {
-		return nil, err
+	if o.Sink == nil {
+		return nil, errors.New("DNS resolver: a sink is required")
 	}
-	m, err := newMetrics(o.Registerer)
-	if err != nil {
-		return nil, fmt.Errorf("register DNS metrics: %w", err)
-	}
+	o.ResolvConf, o.Hosts = cmp.Or(o.ResolvConf, "/etc/resolv.conf"), cmp.Or(o.Hosts, "/etc/hosts")
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Resolver{
 		opts:     o,
-		metrics:  m,
-		slots:    make(chan struct{}, o.Concurrency),
+		metrics:  newMetrics(o.Registerer),
+		slots:    make(chan struct{}, maxLookups),
 		changed:  make(chan struct{}, 1),
-		pause:    pause,
+		pause:    wait.Sleep,
 		routable: routable,
 	}, nil
 }
 
-// SetUpstreams makes these the upstreams there are. Those whose host is an IP
-// address are in the catalog when it returns; names follow while [Resolver.Run]
-// runs, and what is no upstream any more leaves the catalog. It is called by
-// one goroutine at a time, before or during Run.
+// SetUpstreams replaces the upstreams. Those whose host is an IP address are in the catalog when it
+// returns. [Resolver.Run] adds and removes the others. Only one goroutine at a time may call it,
+// before or during Run.
 func (r *Resolver) SetUpstreams(upstreams []Upstream) {
 	names, literals := make(map[string]Upstream), make(map[string]Upstream)
 	for _, u := range upstreams {
@@ -82,46 +113,25 @@ func (r *Resolver) SetUpstreams(upstreams []Upstream) {
 	r.mu.Lock()
 	r.names = names
 	r.mu.Unlock()
-	select {
-	case r.changed <- struct{}{}:
-	default: // Run has yet to look at the change before
-	}
+	wait.Wake(r.changed)
 }
 
-// follower is the goroutine that looks after one name.
+// follower is the goroutine that resolves one host.
 type follower struct {
 	upstream Upstream
-	stop     context.CancelFunc
-	ended    chan struct{}
+	stop     func() // waits until it has ended
 }
 
-// end waits for it; what it found stays.
-func (f *follower) end() {
-	f.stop()
-	<-f.ended
-}
-
-// Run resolves until ctx ends. It returns nil; what was found stays in the
-// catalog. It is called once.
+// Run resolves until ctx ends, and returns nil. The instances stay in the catalog. Call it once.
 func (r *Resolver) Run(ctx context.Context) error {
-	followers := make(map[string]*follower)
-	defer func() {
-		for _, f := range followers {
-			f.end()
-		}
-	}()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-r.changed:
-		}
+	followers := make(map[string]follower)
+	for wait.For(ctx, r.changed) {
 		r.mu.Lock()
 		names := r.names
 		r.mu.Unlock()
 		for service, f := range followers {
 			if names[service] != f.upstream {
-				f.end()
+				f.stop()
 				delete(followers, service)
 				if _, still := names[service]; !still {
 					r.opts.Sink.ReplaceLocal(f.upstream.source(), nil)
@@ -129,27 +139,28 @@ func (r *Resolver) Run(ctx context.Context) error {
 			}
 		}
 		for service, u := range names {
-			if followers[service] == nil {
+			if _, runs := followers[service]; !runs {
 				followers[service] = r.start(ctx, u)
 			}
 		}
 	}
+	for _, f := range followers {
+		f.stop()
+	}
+	return nil
 }
 
-func (r *Resolver) start(ctx context.Context, u Upstream) *follower {
-	ctx, stop := context.WithCancel(ctx)
-	f := &follower{upstream: u, stop: stop, ended: make(chan struct{})}
-	go func() {
-		defer close(f.ended)
-		r.follow(ctx, u)
-	}()
-	return f
+func (r *Resolver) start(ctx context.Context, u Upstream) follower {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { r.follow(ctx, u) })
+	return follower{u, func() { cancel(); running.Wait() }}
 }
 
-// follow looks a name up at every TTL and brings what changes to the catalog.
+// follow resolves a host at every TTL and publishes the changes.
 func (r *Resolver) follow(ctx context.Context, u Upstream) {
 	log := r.opts.Log.With("upstream", u.Service())
-	known := held{opts: &r.opts}
+	var known hostState
 	var published []netip.Addr
 	for {
 		select {
@@ -169,14 +180,14 @@ func (r *Resolver) follow(ctx context.Context, u Upstream) {
 			}
 		}
 		before := known
-		wait := known.take(found)
-		r.tell(log, &before, &known, found)
+		delay := known.update(found)
+		r.report(log, &before, &known, found)
 		if addrs := r.choose(&known); !slices.Equal(addrs, published) {
 			published = addrs
 			log.Info("addresses of an upstream changed", "addresses", addrs)
 			r.opts.Sink.ReplaceLocal(u.source(), u.instances(addrs, r.opts.Locality, r.opts.Owner))
 		}
-		if !r.pause(ctx, wait) {
+		if !r.pause(ctx, delay) {
 			return
 		}
 	}
@@ -189,8 +200,8 @@ func (r *Resolver) allows(u Upstream, addrs []netip.Addr) bool {
 	})
 }
 
-// orDenied makes an answer of only denied addresses a failure. Name servers that filter answer
-// 0.0.0.0, and that is no reason to forget addresses that work.
+// orDenied turns an answer with only denied addresses into a failure. Filtering name servers answer
+// 0.0.0.0, which is no reason to forget addresses that work.
 func (r *Resolver) orDenied(u Upstream, a answer) answer {
 	if a.outcome != found || r.allows(u, a.addrs) {
 		return a
@@ -198,31 +209,30 @@ func (r *Resolver) orDenied(u Upstream, a answer) answer {
 	return answer{err: fmt.Errorf("its addresses are denied: %v", a.addrs)}
 }
 
-// tell counts an outcome, and logs when it is another one than before.
-func (r *Resolver) tell(log *slog.Logger, before, after *held, found answers) {
+// report counts the outcome of a lookup, and logs it if it differs from the previous one.
+func (r *Resolver) report(log *slog.Logger, before, after *hostState, found answers) {
 	switch {
 	case after.failures > before.failures:
-		r.metrics.failed.Add(1)
+		r.metrics.failed.Inc()
 		if before.failures == 0 {
-			log.Warn("upstream cannot be resolved, what is known of it stays", "error", found.err())
+			log.Warn("upstream cannot be resolved, keeping its last addresses", "error", found.err())
 		}
 	case after.absences > before.absences:
-		r.metrics.absent.Add(1)
+		r.metrics.absent.Inc()
 		if before.empty() && after.absences == 1 || !before.empty() && after.empty() {
 			log.Warn("upstream has no address", "answers", after.absences)
 		}
 	default:
-		r.metrics.found.Add(1)
-		if before.failures > 0 || before.absences >= r.opts.Confirmations {
+		r.metrics.found.Inc()
+		if before.failures > 0 || before.absences >= confirmations {
 			log.Info("upstream is resolved again")
 		}
 	}
 }
 
-// choose returns the addresses to use, sorted. Of a name with addresses of both
-// families, those of IPv6 are left out while this machine has no route there:
-// they would only count as unhealthy instances.
-func (r *Resolver) choose(known *held) []netip.Addr {
+// choose returns the addresses to use, sorted. If a host has both families, IPv6 addresses that
+// this machine has no route to are left out: they would only be unhealthy instances.
+func (r *Resolver) choose(known *hostState) []netip.Addr {
 	addrs := slices.Clone(known.addrs[ipv4])
 	for _, addr := range known.addrs[ipv6] {
 		if len(known.addrs[ipv4]) == 0 || r.routable(addr) {
@@ -231,18 +241,3 @@ func (r *Resolver) choose(known *held) []netip.Addr {
 	}
 	return addrs
 }
-
-// pause waits for d and reports whether ctx is still going on.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
-}
-
-// jitter returns between half of d and d.
-func jitter(d time.Duration) time.Duration { return d/2 + rand.N(d/2+1) }

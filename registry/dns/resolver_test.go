@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/net/dns/dnsmessage"
+
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/guard"
 )
@@ -49,11 +51,11 @@ func TestNameIsAskedAgainAtItsTTL(t *testing.T) {
 }
 
 func TestTTLIsBounded(t *testing.T) {
-	r := newRig(t, func(o *Options) { o.MinTTL, o.MaxTTL = 2*time.Second, 100*time.Second })
-	within(t, r.resolve(api, one("10.0.0.7", 0)), 2*time.Second, 2*time.Second)
+	r := newRig(t)
+	within(t, r.resolve(api, one("10.0.0.7", 0)), time.Second, time.Second)
 	for ttl, want := range map[uint32]time.Duration{
-		1: 2 * time.Second, 3: 3 * time.Second, 100: 100 * time.Second, 86400: 100 * time.Second,
-		1 << 31: 2 * time.Second, // RFC 2181: counts as 0
+		1: time.Second, 3: 3 * time.Second, 300: 5 * time.Minute, 86400: 5 * time.Minute,
+		1 << 31: time.Second, // RFC 2181: counts as 0
 	} {
 		r.server.set(one("10.0.0.7", ttl))
 		if got := r.lookAgain(); got != want {
@@ -63,12 +65,12 @@ func TestTTLIsBounded(t *testing.T) {
 }
 
 func TestFailuresKeepTheLastAnswer(t *testing.T) {
-	r := newRig(t, func(o *Options) { o.Retry = 3 * time.Second })
+	r := newRig(t)
 	r.resolve(api, one("10.0.0.7", 60))
 	for failure, z := range []zone{{broken: []string{"api.example."}}, {refer: true, records: map[string][]record{"api.example.": nil}},
 		{broken: []string{"A", "AAAA"}}, {broken: []string{"A"}}} {
 		r.server.set(z)
-		wait := min(time.Second<<failure, 3*time.Second)
+		wait := time.Second << failure
 		within(t, r.lookAgain(), wait/2, wait)
 		r.want("api.example:8080", "10.0.0.7:8080")
 	}
@@ -78,6 +80,9 @@ func TestFailuresKeepTheLastAnswer(t *testing.T) {
 	r.server.set(zone{broken: []string{"api.example."}})
 	within(t, r.lookAgain(), time.Second/2, time.Second)
 	r.wantMetrics(2, 0, 5)
+	for _, failures := range []int{6, 1000} {
+		within(t, backoff(failures), 15*time.Second, 30*time.Second)
+	}
 }
 
 func TestOneFamilyFailingKeepsItsAddresses(t *testing.T) {
@@ -419,18 +424,26 @@ func TestOptionsAreChecked(t *testing.T) {
 	if _, err := New(good); err != nil {
 		t.Fatal(err)
 	}
-	for want, change := range map[string]func(*Options){
-		"sink":          func(o *Options) { o.Sink = nil },
-		"TTL":           func(o *Options) { o.MinTTL = time.Millisecond },
-		"upper bound":   func(o *Options) { o.MaxTTL = time.Second; o.MinTTL = time.Minute },
-		"retry":         func(o *Options) { o.Retry = time.Millisecond },
-		"confirmations": func(o *Options) { o.Confirmations = -1 },
-		"concurrency":   func(o *Options) { o.Concurrency = -1 },
-	} {
-		o := good
-		change(&o)
-		if _, err := New(o); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("error %v, want one about %s", err, want)
+	if _, err := New(Options{}); err == nil || !strings.Contains(err.Error(), "sink") {
+		t.Errorf("error %v, want one about the sink", err)
+	}
+}
+
+// An answer that is cut anywhere gives neither some of its addresses nor a missing name.
+func TestIncompleteAnswerIsAnError(t *testing.T) {
+	m := dnsmessage.Message{
+		Header:    dnsmessage.Header{ID: 7, Response: true, RecursionAvailable: true},
+		Questions: []dnsmessage.Question{{Name: dnsmessage.MustNewName("api.example."), Type: dnsmessage.TypeA, Class: dnsmessage.ClassINET}},
+	}
+	z := zone{records: map[string][]record{"api.example.": {{"A", "10.0.0.7", 60}, {"A", "10.0.0.8", 60}}}}
+	z.fill(&m, "api.example.", "A")
+	packed, err := m.Pack()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n := range len(packed) + 1 {
+		if r, err := (question{"api.example.", ipv4}).parse(packed[:n], 7); (err == nil) != (n == len(packed)) {
+			t.Errorf("%d of %d bytes: %+v, %v", n, len(packed), r, err)
 		}
 	}
 }
