@@ -51,9 +51,9 @@ func entryOf(e *federation.Edge) (failover.Entry, bool) {
 
 // heardOf returns what the registry and gossip say of another edge's entry; false: it has none.
 // oneWay says that its packets get here, even if gossip considers it dead.
-func heardOf(e *federation.Edge, oneWay bool) (failover.Heard, bool) {
+func heardOf(e *federation.Edge, oneWay bool) (failover.Member, bool) {
 	entry, ok := entryOf(e)
-	heard := failover.Heard{
+	heard := failover.Member{
 		Entry: entry, Target: failover.Target{Edge: e.ID, Address: e.Data, TLS: e.DNSEntry.TLS},
 		Incarnation: e.Incarnation, OneWay: oneWay, State: e.EntryState, ConsulStale: e.ConsulStale,
 	}

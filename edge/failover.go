@@ -74,8 +74,8 @@ func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error
 	f := &dnsFailover{
 		edge: e,
 		options: failover.Options{
-			Zone: e.self.Zone, Role: role, Weight: c.Weight, Heartbeat: c.CheckInterval,
-			Misses: c.ConsecutiveChecks, Hold: c.Hold, Steps: c.Steps, StepEvery: c.StepInterval,
+			Zone: e.self.Zone, Role: role, Weight: c.Weight, CheckInterval: c.CheckInterval,
+			ConsecutiveChecks: c.ConsecutiveChecks, Hold: c.Hold, Steps: c.Steps, StepInterval: c.StepInterval,
 		}.WithDefaults(),
 		news:     make(chan struct{}, 1),
 		leaving:  make(chan struct{}),
@@ -91,9 +91,9 @@ func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error
 		return errors.New("failover: the edge knows no address for its entry")
 	}
 	// A probe has ended when the next heartbeat comes.
-	f.probes.timeout = f.options.Heartbeat * 9 / 10
+	f.probes.timeout = f.options.CheckInterval * 9 / 10
 	f.tracker = failover.NewTracker(failover.TrackerOptions{
-		Self: e.self.ID, Options: &f.options, MeetWithin: gossipTiming(e.process.Gossip).JoinWithin(), Refuses: e.peers.refuses,
+		Self: e.self.ID, Options: &f.options, JoinWithin: gossipTiming(e.process.Gossip).JoinWithin(), IsRejected: e.peers.refuses,
 	})
 	if err := f.newPublisher(reg); err != nil {
 		return err
@@ -191,7 +191,7 @@ func wake(c chan struct{}) {
 // run observes, decides and answers until ctx ends.
 func (f *dnsFailover) run(ctx context.Context) error {
 	f.started = time.Now()
-	ticker := time.NewTicker(f.options.Heartbeat)
+	ticker := time.NewTicker(f.options.CheckInterval)
 	defer ticker.Stop()
 	var probing sync.WaitGroup
 	defer probing.Wait()
@@ -208,7 +208,7 @@ func (f *dnsFailover) run(ctx context.Context) error {
 	}
 	look()
 	// Between two heartbeats, a standby looks again whether all primaries are lost.
-	again := time.NewTicker(f.options.Heartbeat / 8)
+	again := time.NewTicker(f.options.CheckInterval / 8)
 	defer again.Stop()
 	viewed, leaving, left := f.edge.viewed, f.leaving, f.left
 	for {
@@ -251,7 +251,7 @@ func (f *dnsFailover) run(ctx context.Context) error {
 // hears reports whether packets of an edge got here recently, even if gossip
 // considers it dead.
 func (f *dnsFailover) hears(edge string) bool {
-	return time.Since(f.edge.gossip.LastSeen(edge)) <= time.Duration(f.options.Misses)*max(f.options.Heartbeat, gossip.KeepaliveInterval)
+	return time.Since(f.edge.gossip.LastSeen(edge)) <= time.Duration(f.options.ConsecutiveChecks)*max(f.options.CheckInterval, gossip.KeepaliveInterval)
 }
 
 // picture is the last one. Before the first, the edge is not ready.
@@ -273,13 +273,13 @@ func (f *dnsFailover) leaderView() *consul.View {
 // observe takes what the registry, gossip and Consul know now.
 func (f *dnsFailover) observe() {
 	edges := f.edge.peers.all()
-	heard := make([]failover.Heard, 0, len(edges))
+	heard := make([]failover.Member, 0, len(edges))
 	for n := range edges {
 		if h, ok := heardOf(&edges[n], f.hears(edges[n].ID)); ok {
 			heard = append(heard, h)
 		}
 	}
-	var reported []failover.Reported
+	var reported []failover.ConsulEntry
 	view := f.leaderView()
 	if view != nil {
 		reported = view.Entries
@@ -399,5 +399,5 @@ func (f *dnsFailover) kept() time.Duration {
 	if dns := f.edge.process.DNS; dns != nil {
 		ttl = max(ttl, dns.TTL)
 	}
-	return max(gossip.RefreshInterval, 2*f.options.Heartbeat) + ttl
+	return max(gossip.RefreshInterval, 2*f.options.CheckInterval) + ttl
 }

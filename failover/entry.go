@@ -104,7 +104,7 @@ type EntryStatus struct {
 	// primaries died would wait for ever.
 	Gossip Verdict
 	// Probe is what this edge's own probes of that edge's data listener say, one
-	// at each heartbeat: Alive after an answer, Dead after Options.Misses in a
+	// at each heartbeat: Alive after an answer, Dead after Options.ConsecutiveChecks in a
 	// row without.
 	Probe Verdict
 }

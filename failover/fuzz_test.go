@@ -46,7 +46,7 @@ func FuzzNext(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c := choices(data)
-		o := failover.Options{Zone: "az0", Role: failover.Primary, Hold: 2 * time.Second, StepEvery: time.Second, Weight: 1 + c.pick(256)*3, Misses: 1 + c.pick(5)}
+		o := failover.Options{Zone: "az0", Role: failover.Primary, Hold: 2 * time.Second, StepInterval: time.Second, Weight: 1 + c.pick(256)*3, ConsecutiveChecks: 1 + c.pick(5)}
 		if c.pick(2) == 1 {
 			o.Role = failover.Standby
 		}
@@ -62,10 +62,10 @@ func FuzzNext(f *testing.F) {
 		)
 		obs := failover.Observation{At: epoch}
 		for len(c) > 0 {
-			gap := time.Duration(c.pick(3)) * o.Heartbeat / 2
+			gap := time.Duration(c.pick(3)) * o.CheckInterval / 2
 			frozen := c.pick(40) == 1
 			if frozen {
-				gap = 2*time.Duration(o.Misses)*o.Heartbeat + 1
+				gap = 2*time.Duration(o.ConsecutiveChecks)*o.CheckInterval + 1
 			}
 			obs.At = obs.At.Add(gap)
 			obs.Ready, obs.Leader = c.pick(8) > 0, c.pick(8) > 0

@@ -93,29 +93,29 @@ type State struct {
 // by Steps. An edge that starts does the same, since its entry may have been in a
 // moment ago: one that dies every few seconds gets no clients, and where all start
 // at once, [Answer] has them all the same. While it is in, its weight changes once
-// every StepEvery at most, and falls to half at most; changes of less than a tenth
+// every StepInterval at most, and falls to half at most; changes of less than a tenth
 // of the full weight wait, but for those to the weight of a step or the full one.
 //
-// An edge that is overloaded for twice Misses heartbeats lowers its weight to two
-// thirds, once every StepEvery while that lasts, but never below a
+// An edge that is overloaded for twice ConsecutiveChecks heartbeats lowers its weight to two
+// thirds, once every StepInterval while that lasts, but never below a
 // tenth of the full weight. Then the weight rises slowly: see overload.
 //
 // A standby goes in when every known primary is lost: the primary has said that it
 // leaves, operators took it out, or a Consul leader, gossip and the standby's own
 // probes all find it dead. All observations of about one heartbeat must say so. The
 // heartbeats that failed are not counted again here, as a probe's verdict stands for
-// Misses of them. The wait is for witnesses that take back what they said a moment
+// ConsecutiveChecks of them. The wait is for witnesses that take back what they said a moment
 // ago. Consul does so most, as its Serf spreads a false death faster than the denial:
 // if it did so recently, the witnesses must agree for 3 s. Whatever is unknown keeps
 // the standby out. It also goes in when no primary has been in service for more than
 // twice Hold: they crash again and again, or do not get ready.
 //
 // A standby goes out when Hold has passed since it went in, and the primaries that
-// serve have together had the full weight of one of them for Misses consecutive
+// serve have together had the full weight of one of them for ConsecutiveChecks consecutive
 // observations. It goes in once every Hold at most; it is not held out longer, as then
 // nobody else is there. Without a Consul leader it stays what it is.
 //
-// An edge that did not observe for twice Misses heartbeats was frozen: others
+// An edge that did not observe for twice ConsecutiveChecks heartbeats was frozen: others
 // considered it dead, and what it remembers is old. It starts again. A primary that is
 // overloaded was only slow.
 //
@@ -178,7 +178,9 @@ func (s State) advance(o *Options, obs *Observation) State {
 }
 
 // lost is how long an edge may be silent before others consider it dead.
-func (o *Options) lost() time.Duration { return 2 * time.Duration(o.Misses) * o.Heartbeat }
+func (o *Options) lost() time.Duration {
+	return 2 * time.Duration(o.ConsecutiveChecks) * o.CheckInterval
+}
 
 func count(row *int, again bool) {
 	if again {

@@ -44,12 +44,12 @@ func (s *scene) play(t *testing.T, script string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		gap := s.opts.Heartbeat
+		gap := s.opts.CheckInterval
 		for _, word := range words[1:] {
 			s.change(t, word, &gap)
 		}
 		for beat := range beats {
-			s.obs.At, gap = s.obs.At.Add(gap), s.opts.Heartbeat
+			s.obs.At, gap = s.obs.At.Add(gap), s.opts.CheckInterval
 			s.obs.Others = s.obs.Others[:0]
 			for _, other := range s.others {
 				s.obs.Others = append(s.obs.Others, *other)
@@ -338,7 +338,7 @@ func TestStandbyObservesMoreOften(t *testing.T) {
 // TestShortHold has each change of a standby need its own observations.
 func TestShortHold(t *testing.T) {
 	s := newScene(failover.Standby)
-	s.opts.Hold = s.opts.Heartbeat
+	s.opts.Hold = s.opts.CheckInterval
 	s.play(t, `
 		1 az1=ddd az2=ddd : out 50
 		1 : in 50
@@ -352,7 +352,7 @@ func TestNextChangesNothingItIsGiven(t *testing.T) {
 	s := newScene(failover.Standby)
 	s.play(t, "1 az1=ddd az2=ddd : out 50")
 	before, others := s.state, slices.Clone(s.obs.Others)
-	s.obs.At = s.obs.At.Add(s.opts.Heartbeat)
+	s.obs.At = s.obs.At.Add(s.opts.CheckInterval)
 	first, d1 := failover.Next(&s.opts, s.state, &s.obs)
 	second, d2 := failover.Next(&s.opts, before, &s.obs)
 	if first != second || d1 != d2 || !d1.InService {

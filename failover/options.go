@@ -17,33 +17,33 @@ type Options struct {
 	Role Role
 	// Weight is the full weight of its entry, 1 to MaxWeight. 50.
 	Weight int
-	// Heartbeat is the time between two observations. 500 ms.
-	Heartbeat time.Duration
-	// Misses is how many heartbeats in a row make a zone's loss, or return,
+	// CheckInterval is the time between two observations. 500 ms.
+	CheckInterval time.Duration
+	// ConsecutiveChecks is how many heartbeats in a row make a zone's loss, or return,
 	// certain: observations here, and probes without an answer for the verdict
 	// in [EntryStatus]. 3.
-	Misses int
+	ConsecutiveChecks int
 	// Hold is how long a primary that went out stays out, and how long a
 	// standby that went in stays in, at least. 10 s.
 	Hold time.Duration
 	// Steps are the percentages of its weight that a returning primary gets
 	// one after the other, rising. 10, 25, 50, 100.
 	Steps []int
-	// StepEvery is how long each lasts. 5 s.
-	StepEvery time.Duration
+	// StepInterval is how long each lasts. 5 s.
+	StepInterval time.Duration
 }
 
 // WithDefaults returns the options with their defaults in the place of zero
 // fields.
 func (o Options) WithDefaults() Options {
 	o.Weight = cmp.Or(o.Weight, 50)
-	o.Heartbeat = cmp.Or(o.Heartbeat, 500*time.Millisecond)
-	o.Misses = cmp.Or(o.Misses, 3)
+	o.CheckInterval = cmp.Or(o.CheckInterval, 500*time.Millisecond)
+	o.ConsecutiveChecks = cmp.Or(o.ConsecutiveChecks, 3)
 	o.Hold = cmp.Or(o.Hold, 10*time.Second)
 	if o.Steps == nil {
 		o.Steps = []int{10, 25, 50, 100}
 	}
-	o.StepEvery = cmp.Or(o.StepEvery, 5*time.Second)
+	o.StepInterval = cmp.Or(o.StepInterval, 5*time.Second)
 	return o
 }
 
@@ -66,12 +66,12 @@ func (o Options) Validate() error {
 	if o.Weight < 1 || o.Weight > MaxWeight {
 		refuse("failover: weight is %d, allowed 1 to %d", o.Weight, MaxWeight)
 	}
-	if o.Misses < 1 || o.Misses > 1000 {
-		refuse("failover: misses are %d, allowed 1 to 1000", o.Misses)
+	if o.ConsecutiveChecks < 1 || o.ConsecutiveChecks > 1000 {
+		refuse("failover: misses are %d, allowed 1 to 1000", o.ConsecutiveChecks)
 	}
-	span("heartbeat", o.Heartbeat, 10*time.Millisecond, time.Minute)
-	span("hold", o.Hold, o.Heartbeat, 24*time.Hour)
-	span("time of a step", o.StepEvery, o.Heartbeat, 24*time.Hour)
+	span("heartbeat", o.CheckInterval, 10*time.Millisecond, time.Minute)
+	span("hold", o.Hold, o.CheckInterval, 24*time.Hour)
+	span("time of a step", o.StepInterval, o.CheckInterval, 24*time.Hour)
 	if len(o.Steps) == 0 {
 		refuse("failover: no steps, allowed at least one")
 	}

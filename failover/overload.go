@@ -2,7 +2,7 @@ package failover
 
 import "time"
 
-// An overloaded edge lowers its weight to two thirds, once every StepEvery, as DNS clients
+// An overloaded edge lowers its weight to two thirds, once every StepInterval, as DNS clients
 // need time to move. Some keep their connections for minutes, so the weight rises
 // far slower: otherwise it would swing between all and nothing.
 const (
@@ -10,7 +10,7 @@ const (
 	overloadFloor = 10
 	// overloadRise is the percentage of its full weight by which the weight rises at a time.
 	overloadRise = 5
-	// overloadRiseSteps is how many times StepEvery pass between two rises.
+	// overloadRiseSteps is how many times StepInterval pass between two rises.
 	overloadRiseSteps = 3
 	// overloadPause is the number of rises for which the weight stays below the one that was
 	// too much.
@@ -33,21 +33,21 @@ func (l *overload) observe(o *Options, overloaded bool, percent int) {
 	if count(&l.row, overloaded); l.row <= 1 {
 		l.lasts = 0
 	}
-	if percent > 0 && l.isNow(o) && (l.limit == 0 || l.since >= o.StepEvery) {
+	if percent > 0 && l.isNow(o) && (l.limit == 0 || l.since >= o.StepInterval) {
 		l.limit, l.since = percent, 0
 	}
 }
 
 // isNow reports whether the edge has been overloaded for longer than a machine that stood
 // still for a moment needs to catch up.
-func (l *overload) isNow(o *Options) bool { return l.row >= o.Misses && l.lasts >= o.lost() }
+func (l *overload) isNow(o *Options) bool { return l.row >= o.ConsecutiveChecks && l.lasts >= o.lost() }
 
 // part is the part of the full weight that the edge can carry, as far as is known.
 func (l *overload) part(o *Options) float64 {
 	if l.limit == 0 {
 		return 1
 	}
-	rises := int(l.since / (overloadRiseSteps * o.StepEvery))
+	rises := int(l.since / (overloadRiseSteps * o.StepInterval))
 	lowered := max(overloadFloor, l.limit*2/3)
 	below := min(lowered+overloadRise*rises, max(lowered, l.limit-overloadRise))
 	return float64(min(100, max(below, l.limit+overloadRise*(rises-overloadPause)))) / 100

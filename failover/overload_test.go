@@ -72,7 +72,7 @@ func TestOverloadedZone(t *testing.T) {
 				if now == weight {
 					return
 				}
-				if !zone.decision.InService || now < weight*6/10 || w.at.Sub(changed) < zone.opts.StepEvery || now == zone.opts.Weight {
+				if !zone.decision.InService || now < weight*6/10 || w.at.Sub(changed) < zone.opts.StepInterval || now == zone.opts.Weight {
 					t.Fatalf("weight %d %s after %d: %+v", now, w.at.Sub(changed), weight, zone.decision)
 				}
 				if now < weight {

@@ -10,7 +10,7 @@ func (s State) primary(o *Options, obs *Observation) (State, Decision) {
 	case !obs.Ready:
 		s.goOut()
 		reason = reasonNotReady
-	case s.in && s.row >= max(o.Misses, int(o.Hold/o.Heartbeat)):
+	case s.in && s.row >= max(o.ConsecutiveChecks, int(o.Hold/o.CheckInterval)):
 		s.goOut()
 		reason = reasonEmpty
 	case !s.in && empty:
@@ -22,7 +22,7 @@ func (s State) primary(o *Options, obs *Observation) (State, Decision) {
 	}
 	step := o.step(0)
 	if s.in {
-		step = o.step(int(s.age / o.StepEvery))
+		step = o.step(int(s.age / o.StepInterval))
 	}
 	s.weigh(o, usable(obs), step)
 	switch {
@@ -46,7 +46,7 @@ func (s *State) goOut() {
 }
 
 // weigh moves the weight towards the part of the full one that capacity, step and
-// the edge's load allow. While the entry is in, that is once every StepEvery at most,
+// the edge's load allow. While the entry is in, that is once every StepInterval at most,
 // and down to half at most: DNS clients need time to move, and overloaded instances
 // recover when they get less load. Small changes are left out, but for those to what
 // a step sets, the full weight being the last.
@@ -55,7 +55,7 @@ func (s *State) weigh(o *Options, capacity, step float64) {
 	weight := max(1, int(math.Round(float64(o.Weight)*min(capacity, step))))
 	change := weight - s.weight
 	small := capacity < step && 10*max(change, -change) < o.Weight
-	if s.weight > 0 && (change == 0 || small || s.in && s.steady < o.StepEvery) {
+	if s.weight > 0 && (change == 0 || small || s.in && s.steady < o.StepInterval) {
 		return
 	}
 	if s.in {

@@ -16,9 +16,9 @@ type consul struct {
 	election int // ticks until the next leader is found
 	serf     serf
 	up       set
-	entries  [edges]failover.Reported // as the leader last heard
-	failing  [edges]int               // ticks that the agent's check of its edge fails
-	patience [edges]int               // ticks until that makes it critical
+	entries  [edges]failover.ConsulEntry // as the leader last heard
+	failing  [edges]int                  // ticks that the agent's check of its edge fails
+	patience [edges]int                  // ticks until that makes it critical
 }
 
 func newConsul(rng *rand.Rand, leader, sent int) *consul {
@@ -94,7 +94,7 @@ func (c *consul) publish(e int, n *network, responds bool, d failover.Decision) 
 }
 
 // report is what the leader says of the edges.
-func (c *consul) report(w *world) (all [edges]failover.Reported) {
+func (c *consul) report(w *world) (all [edges]failover.ConsulEntry) {
 	alive := c.alive(&w.network)
 	for e := range all {
 		all[e] = c.entries[e]

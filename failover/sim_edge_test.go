@@ -26,11 +26,11 @@ type edge struct {
 
 	tracker   *failover.Tracker
 	gossip    [edges]hearing
-	said      [edges]saying            // what gossip brought of the others
-	signs     [edges]int               // when a packet of that edge came
-	misses    [edges]int               // of its probes, in a row
-	confirmed int                      // when a leader answered; 0: never
-	reported  [edges]failover.Reported // what it said then
+	said      [edges]saying               // what gossip brought of the others
+	signs     [edges]int                  // when a packet of that edge came
+	misses    [edges]int                  // of its probes, in a row
+	confirmed int                         // when a leader answered; 0: never
+	reported  [edges]failover.ConsulEntry // what it said then
 
 	entries []failover.EntryStatus // the last is its own
 	answer  []failover.Share
@@ -52,7 +52,7 @@ func (e *edge) ready(now int, c *condition) bool {
 func (e *edge) start(w *world) {
 	*e = edge{id: e.id, opts: e.opts, phase: e.phase, up: true, lives: e.lives + 1, started: w.now, readyAt: w.now + w.rng.IntN(maxStart)}
 	e.tracker = failover.NewTracker(failover.TrackerOptions{
-		Self: names[e.id], Options: &e.opts, MeetWithin: time.Duration(neverHeard) * tick, Refuses: func(string) bool { return false },
+		Self: names[e.id], Options: &e.opts, JoinWithin: time.Duration(neverHeard) * tick, IsRejected: func(string) bool { return false },
 	})
 	for other := range e.gossip {
 		e.gossip[other] = hearing{heard: w.now, deadAfter: 4 + w.rng.IntN(3), backAfter: 1 + w.rng.IntN(20)}
@@ -119,10 +119,10 @@ func target(id int) failover.Target { return failover.Target{Edge: names[id], Ad
 // observe takes what is known of the others.
 func (e *edge) observe(w *world) (leader bool) {
 	leader = e.confirmed > 0 && w.now-e.confirmed <= stale
-	var all [edges]failover.Heard
+	var all [edges]failover.Member
 	for other := range edges {
 		h := &all[other]
-		*h = failover.Heard{Entry: w.entries[other], Target: target(other), Incarnation: w.edges[other].lives, OneWay: e.hears(other, w.now)}
+		*h = failover.Member{Entry: w.entries[other], Target: target(other), Incarnation: w.edges[other].lives, OneWay: e.hears(other, w.now)}
 		if e.said[other].InService {
 			h.Weight = e.said[other].Weight
 		}

@@ -94,10 +94,10 @@ func (e *edge) warm(w *world) {
 	e.readyAt = 0
 	obs := failover.Observation{Ready: true, Capacity: 100, Healthy: 100, Leader: true}
 	for n := 120; n >= 0; n-- {
-		obs.At = epoch.Add(-time.Duration(n) * e.opts.Heartbeat)
+		obs.At = epoch.Add(-time.Duration(n) * e.opts.CheckInterval)
 		e.state, e.decision = w.next(&e.opts, e.state, &obs)
 	}
-	w.consul.entries[e.id] = failover.Reported{Alive: true, State: e.decision.State, Entry: failover.Entry{Weight: e.decision.Weight}}
+	w.consul.entries[e.id] = failover.ConsulEntry{Alive: true, State: e.decision.State, Entry: failover.Entry{Weight: e.decision.Weight}}
 }
 
 // meet has the edge know all others, when these are warm.

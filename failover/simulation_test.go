@@ -252,7 +252,7 @@ func TestSimulationFinds(t *testing.T) {
 		s, d := failover.Next(o, s, obs)
 		if o.Role == failover.Standby && !d.InService {
 			later := *obs
-			later.At = obs.At.Add(o.Heartbeat)
+			later.At = obs.At.Add(o.CheckInterval)
 			return failover.Next(o, s, &later)
 		}
 		return s, d
@@ -265,7 +265,7 @@ func TestSimulationFinds(t *testing.T) {
 		{"answers only with what consul reports", empty, answers(func(entries []failover.EntryStatus) []failover.Share {
 			return failover.Answer(slices.DeleteFunc(slices.Clone(entries), func(s failover.EntryStatus) bool { return s.Consul != failover.Alive }))
 		})},
-		{"comes back at once", flapping, options(func(o *failover.Options) { o.Hold = o.Heartbeat })},
+		{"comes back at once", flapping, options(func(o *failover.Options) { o.Hold = o.CheckInterval })},
 		{"does not ask gossip", premature, claims(func(_ *failover.Observation, s *failover.EntryStatus) { s.Gossip = failover.Dead })},
 		{"does not ask its probes", premature, claims(func(_ *failover.Observation, s *failover.EntryStatus) { s.Probe = failover.Dead })},
 		{"does not ask consul", premature, claims(func(o *failover.Observation, s *failover.EntryStatus) { s.Consul, o.Leader = failover.Dead, true })},
@@ -275,7 +275,7 @@ func TestSimulationFinds(t *testing.T) {
 			}
 		})},
 		{"is content with one observation", premature, twice},
-		{"is content with one probe", premature, options(func(o *failover.Options) { o.Misses = 1 })},
+		{"is content with one probe", premature, options(func(o *failover.Options) { o.ConsecutiveChecks = 1 })},
 		{"answers with a standby that gossip knows", uncalled, believing(func(s *failover.EntryStatus) {
 			if s.Gossip == failover.Alive {
 				s.State = federation.EntryInService
@@ -301,12 +301,12 @@ func TestSimulationFinds(t *testing.T) {
 				s.State = federation.EntryLeaving
 			}
 		})},
-		{"needs ten probes", late, options(func(o *failover.Options) { o.Misses = 10 })},
+		{"needs ten probes", late, options(func(o *failover.Options) { o.ConsecutiveChecks = 10 })},
 		{"never goes in", late, claims(func(o *failover.Observation, _ *failover.EntryStatus) { o.Leader = false })},
 		{"never goes out", unmended, claims(func(_ *failover.Observation, s *failover.EntryStatus) {
 			s.Weight = 1
 		})},
-		{"climbs for ever", unmended, options(func(o *failover.Options) { o.StepEvery = time.Minute })},
+		{"climbs for ever", unmended, options(func(o *failover.Options) { o.StepInterval = time.Minute })},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

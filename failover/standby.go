@@ -13,7 +13,7 @@ func (s State) standby(o *Options, obs *Observation) (State, Decision) {
 		s.in, s.row, s.lost, s.unserved = false, 0, 0, 0
 	case s.in:
 		count(&s.row, obs.Leader && areBack(obs.Others))
-		if s.row >= o.Misses && s.age >= o.Hold {
+		if s.row >= o.ConsecutiveChecks && s.age >= o.Hold {
 			s.in, s.row = false, 0
 		}
 	default:
@@ -96,10 +96,10 @@ func allPrimaries(others []EntryStatus, so func(*EntryStatus) bool) bool {
 func (o *Options) agreement(others []EntryStatus) time.Duration {
 	for i := range others {
 		if s := &others[i]; s.Role == Primary && s.Flapping {
-			return wavering - o.Heartbeat
+			return wavering - o.CheckInterval
 		}
 	}
-	return o.Heartbeat * 3 / 4 // heartbeats come a little early or late
+	return o.CheckInterval * 3 / 4 // heartbeats come a little early or late
 }
 
 // areBack reports whether the primaries that serve can do without this standby: together

@@ -28,8 +28,8 @@ type Target struct {
 	TLS     bool
 }
 
-// Heard is what the registry and gossip know of another edge.
-type Heard struct {
+// Member is what the registry and gossip know of another edge.
+type Member struct {
 	Entry
 	Target      Target
 	Incarnation uint64 // grows with each start of the edge
@@ -45,8 +45,8 @@ type Heard struct {
 	ConsulStale bool
 }
 
-// Reported is another edge's entry as a Consul leader has it.
-type Reported struct {
+// ConsulEntry is another edge's entry as a Consul leader has it.
+type ConsulEntry struct {
 	Entry
 	// Alive says that neither the node nor a check of the edge is critical. What the edge
 	// itself says in Consul, and maintenance, are not among these.
@@ -58,7 +58,7 @@ type Reported struct {
 }
 
 // InService reports whether Consul would send clients to the edge.
-func (r *Reported) InService() bool {
+func (r *ConsulEntry) InService() bool {
 	return r.Alive && r.State == federation.EntryInService && !r.Maintenance
 }
 
@@ -76,10 +76,10 @@ const (
 type TrackerOptions struct {
 	Self    string // this edge's id
 	Options *Options
-	// MeetWithin is how long gossip takes at most to meet an edge that lives.
-	MeetWithin time.Duration
-	// Refuses reports whether an edge does not count, as the registry does not know it.
-	Refuses func(edge string) bool
+	// JoinWithin is how long gossip takes at most to meet an edge that lives.
+	JoinWithin time.Duration
+	// IsRejected reports whether an edge does not count, as the registry does not know it.
+	IsRejected func(edge string) bool
 }
 
 // Tracker joins what the registry, gossip, Consul and this edge's own probes say of the
@@ -121,9 +121,9 @@ func NewTracker(opts TrackerOptions) *Tracker {
 
 // Update takes what is known now. leader says that a Consul leader answered recently, with
 // reported.
-func (t *Tracker) Update(now time.Time, heard []Heard, leader bool, reported []Reported) {
+func (t *Tracker) Update(now time.Time, heard []Member, leader bool, reported []ConsulEntry) {
 	for id, k := range t.known {
-		if t.opts.Refuses(id) {
+		if t.opts.IsRejected(id) {
 			delete(t.known, id)
 		}
 		k.Gossip, k.Consul, k.oneWay, k.Maintenance = VerdictUnknown, VerdictUnknown, false, false
@@ -164,7 +164,7 @@ func (t *Tracker) of(id string, leader bool) *tracked {
 	return k
 }
 
-func (t *Tracker) hear(h *Heard, leader bool, now time.Time) {
+func (t *Tracker) hear(h *Member, leader bool, now time.Time) {
 	k := t.of(h.Edge, leader)
 	restarted := k.incarnation != 0 && k.incarnation != h.Incarnation
 	if restarted {
@@ -190,7 +190,7 @@ func (t *Tracker) hear(h *Heard, leader bool, now time.Time) {
 
 // report takes what Consul holds. What the edge says by gossip is newer, and reaches this
 // edge whatever has become of Consul.
-func (t *Tracker) report(r *Reported, now time.Time) {
+func (t *Tracker) report(r *ConsulEntry, now time.Time) {
 	k := t.of(r.Edge, true)
 	if k.target.Address == "" {
 		k.Entry, k.weight = r.Entry, r.Weight // known by nothing else
@@ -234,7 +234,7 @@ func (t *Tracker) unmet(k *tracked, now time.Time) Verdict {
 		k.unseen = time.Time{}
 	case k.unseen.IsZero():
 		k.unseen = now
-	case k.Gossip == VerdictUnknown && now.Sub(k.unseen) >= t.opts.MeetWithin && !k.oneWay:
+	case k.Gossip == VerdictUnknown && now.Sub(k.unseen) >= t.opts.JoinWithin && !k.oneWay:
 		return Dead
 	}
 	return k.Gossip
@@ -278,7 +278,7 @@ func (k *tracked) climb(o *Options, now time.Time) {
 	if k.returned.IsZero() {
 		return
 	}
-	step := o.step(int(now.Sub(k.returned) / o.StepEvery))
+	step := o.step(int(now.Sub(k.returned) / o.StepInterval))
 	if step >= 1 {
 		k.returned = time.Time{}
 		return
@@ -287,14 +287,14 @@ func (k *tracked) climb(o *Options, now time.Time) {
 }
 
 // Probed takes what came of a probe that was sent then. An edge that answers is alive at once;
-// one that does not is dead after Options.Misses probes in a row, or at once when it leaves.
+// one that does not is dead after Options.ConsecutiveChecks probes in a row, or at once when it leaves.
 func (t *Tracker) Probed(target Target, sent time.Time, result ProbeResult) {
 	k := t.known[target.Edge]
 	if k == nil || k.target.Address != "" && k.target != target {
 		return
 	}
 	if result == ProbeFailed {
-		if k.missed++; k.missed >= t.opts.Options.Misses || k.State == federation.EntryLeaving {
+		if k.missed++; k.missed >= t.opts.Options.ConsecutiveChecks || k.State == federation.EntryLeaving {
 			k.Probe = Dead
 		}
 		return

@@ -21,9 +21,9 @@ type sight struct {
 	opts     failover.Options
 	tracker  *failover.Tracker
 	now      time.Time
-	heard    []failover.Heard
+	heard    []failover.Member
 	leader   bool
-	reported []failover.Reported
+	reported []failover.ConsulEntry
 	probe    failover.ProbeResult
 }
 
@@ -31,12 +31,12 @@ type sight struct {
 func newSight() *sight {
 	s := &sight{opts: failover.Options{Zone: "az1", Role: failover.Primary}.WithDefaults(), now: epoch, leader: true, probe: failover.ProbeReady}
 	s.tracker = failover.NewTracker(failover.TrackerOptions{
-		Self: "e1", Options: &s.opts, MeetWithin: meetWithin, Refuses: func(string) bool { return false },
+		Self: "e1", Options: &s.opts, JoinWithin: meetWithin, IsRejected: func(string) bool { return false },
 	})
 	e := failover.Entry{Edge: "e2", Zone: "az2", Role: failover.Primary, Port: 443, Weight: 50, Full: 50}
-	s.heard = []failover.Heard{{Entry: e, Target: target(1), Incarnation: 1, Gossip: failover.Alive, State: federation.EntryInService}}
+	s.heard = []failover.Member{{Entry: e, Target: target(1), Incarnation: 1, Gossip: failover.Alive, State: federation.EntryInService}}
 	s.heard[0].Target.Edge = "e2"
-	s.reported = []failover.Reported{{Entry: e, Alive: true, State: federation.EntryInService}}
+	s.reported = []failover.ConsulEntry{{Entry: e, Alive: true, State: federation.EntryInService}}
 	return s
 }
 
@@ -47,7 +47,7 @@ func (s *sight) beat(times int) failover.EntryStatus {
 		for _, target := range s.tracker.Targets() {
 			s.tracker.Probed(target, s.now, s.probe)
 		}
-		s.now = s.now.Add(s.opts.Heartbeat)
+		s.now = s.now.Add(s.opts.CheckInterval)
 		s.update()
 	}
 	for _, known := range s.tracker.Entries() {
@@ -250,17 +250,17 @@ func TestWordOfConsul(t *testing.T) {
 	s.heard[0].Gossip = failover.Dead
 	s.heard[0].State = waiting // said long ago
 	for n, c := range []struct {
-		change func(*failover.Reported)
+		change func(*failover.ConsulEntry)
 		want   federation.EntryState
 		weight int
 	}{
-		{func(*failover.Reported) {}, serving, 50},
-		{func(r *failover.Reported) { r.Weight = 13 }, serving, 13},
-		{func(r *failover.Reported) { r.State = waiting }, waiting, 50},
-		{func(r *failover.Reported) { r.State = serving }, serving, 13},
-		{func(r *failover.Reported) { r.Maintenance = true }, waiting, 50},
-		{func(r *failover.Reported) { r.Maintenance = false }, serving, 13},
-		{func(r *failover.Reported) { r.State, r.Alive = waiting, false }, serving, 50}, // nobody keeps it up to date
+		{func(*failover.ConsulEntry) {}, serving, 50},
+		{func(r *failover.ConsulEntry) { r.Weight = 13 }, serving, 13},
+		{func(r *failover.ConsulEntry) { r.State = waiting }, waiting, 50},
+		{func(r *failover.ConsulEntry) { r.State = serving }, serving, 13},
+		{func(r *failover.ConsulEntry) { r.Maintenance = true }, waiting, 50},
+		{func(r *failover.ConsulEntry) { r.Maintenance = false }, serving, 13},
+		{func(r *failover.ConsulEntry) { r.State, r.Alive = waiting, false }, serving, 50}, // nobody keeps it up to date
 	} {
 		c.change(&s.reported[0])
 		if got := s.beat(1); got.State != c.want || got.Weight != c.weight {
@@ -274,7 +274,7 @@ func TestStandbyDuringMaintenance(t *testing.T) {
 	s := newSight()
 	s.opts.Role = failover.Standby
 	s.heard[0].State, s.reported[0].Maintenance = federation.EntryWaiting, true
-	s.heard = append(s.heard, failover.Heard{
+	s.heard = append(s.heard, failover.Member{
 		Entry: failover.Entry{Edge: "e3", Zone: "az3", Role: failover.Primary, Weight: 50}, Gossip: failover.Dead, State: federation.EntryLeaving,
 	})
 	var state failover.State
@@ -306,7 +306,7 @@ func TestStaleConsul(t *testing.T) {
 // TestEntriesAreRemembered: a zone that is lost does not say goodbye.
 func TestEntriesAreRemembered(t *testing.T) {
 	s := newSight()
-	s.reported = append(s.reported, failover.Reported{Alive: true, State: federation.EntryInService, Entry: failover.Entry{Edge: "e3", Role: failover.Primary, Weight: 20}})
+	s.reported = append(s.reported, failover.ConsulEntry{Alive: true, State: federation.EntryInService, Entry: failover.Entry{Edge: "e3", Role: failover.Primary, Weight: 20}})
 	s.beat(3)
 	known := func() (edges []string) {
 		for _, k := range s.tracker.Entries() {
@@ -330,7 +330,7 @@ func TestRefusedEdge(t *testing.T) {
 	s := newSight()
 	refused := make(map[string]bool)
 	s.tracker = failover.NewTracker(failover.TrackerOptions{
-		Self: "e1", Options: &s.opts, MeetWithin: meetWithin, Refuses: func(id string) bool { return refused[id] },
+		Self: "e1", Options: &s.opts, JoinWithin: meetWithin, IsRejected: func(id string) bool { return refused[id] },
 	})
 	s.reported = nil
 	if s.beat(3); s.answer(federation.EntryInService) != "e1=50 e2=50" {
@@ -412,7 +412,7 @@ func TestNeverMet(t *testing.T) {
 // reach it. What an old address answered says nothing of a new one.
 func TestTargets(t *testing.T) {
 	s := newSight()
-	s.reported = append(s.reported, failover.Reported{Entry: failover.Entry{Edge: "e3", Port: 80, Addresses: addresses("203.0.113.9")}})
+	s.reported = append(s.reported, failover.ConsulEntry{Entry: failover.Entry{Edge: "e3", Port: 80, Addresses: addresses("203.0.113.9")}})
 	s.probe = failover.ProbeFailed
 	if got := s.beat(3); got.Probe != failover.Dead {
 		t.Errorf("three probes without an answer: %s", got.Probe)

@@ -35,7 +35,7 @@ var errStarted = errors.New("consul publisher was run before")
 type View struct {
 	// Entries are those of all edges, this one's too, by edge id. What could
 	// not be read is left out.
-	Entries []failover.Reported
+	Entries []failover.ConsulEntry
 	// Confirmed is when the question was asked that a leader answered with
 	// this, so the view is that old at most; zero: never. It carries Go's
 	// monotonic clock: [time.Since] tells its age whatever becomes of the
@@ -44,8 +44,8 @@ type View struct {
 }
 
 // Of returns the entry of an edge, nil when there is none.
-func (v *View) Of(edge string) *failover.Reported {
-	n, found := slices.BinarySearchFunc(v.Entries, edge, func(r failover.Reported, edge string) int { return strings.Compare(r.Edge, edge) })
+func (v *View) Of(edge string) *failover.ConsulEntry {
+	n, found := slices.BinarySearchFunc(v.Entries, edge, func(r failover.ConsulEntry, edge string) int { return strings.Compare(r.Edge, edge) })
 	if !found {
 		return nil
 	}

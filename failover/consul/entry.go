@@ -140,9 +140,9 @@ type refusal struct {
 
 // decode reads what Consul holds of a service. Others write it: what is not an
 // edge's entry is refused, not believed.
-func decode(service string, found []held) (entries []failover.Reported, refused []refusal) {
+func decode(service string, found []held) (entries []failover.ConsulEntry, refused []refusal) {
 	type candidate struct {
-		failover.Reported
+		failover.ConsulEntry
 		created uint64
 		where   string
 	}
@@ -155,7 +155,7 @@ func decode(service string, found []held) (entries []failover.Reported, refused 
 		}
 		c := candidate{where: where(f)}
 		var err error
-		if c.Reported, err = read(service, f); err != nil {
+		if c.ConsulEntry, err = read(service, f); err != nil {
 			refused = append(refused, refusal{c.where, err})
 			continue
 		}
@@ -173,7 +173,7 @@ func decode(service string, found []held) (entries []failover.Reported, refused 
 		best[c.Edge] = c
 	}
 	for _, edge := range slices.Sorted(maps.Keys(best)) {
-		entries = append(entries, best[edge].Reported)
+		entries = append(entries, best[edge].ConsulEntry)
 	}
 	return entries, refused
 }
@@ -195,29 +195,29 @@ func where(f *held) string {
 }
 
 // read reads one entry.
-func read(service string, f *held) (failover.Reported, error) {
+func read(service string, f *held) (failover.ConsulEntry, error) {
 	s := &f.Service
-	r := failover.Reported{Entry: failover.Entry{
+	r := failover.ConsulEntry{Entry: failover.Entry{
 		Edge:   s.Meta[metaEdge],
 		Zone:   s.Meta[metaZone],
 		Weight: s.Weights.Passing,
 	}}
 	var err error
 	if r.Role, err = failover.ParseRole(s.Meta[metaRole]); err != nil {
-		return failover.Reported{}, fmt.Errorf("role %s: allowed primary or standby", federation.Quote(s.Meta[metaRole]))
+		return failover.ConsulEntry{}, fmt.Errorf("role %s: allowed primary or standby", federation.Quote(s.Meta[metaRole]))
 	}
 	if r.Addresses, err = parseAddresses(s.Meta[metaAddresses]); err != nil {
-		return failover.Reported{}, err
+		return failover.ConsulEntry{}, err
 	}
 	if s.Port < 0 || s.Port > math.MaxUint16 {
-		return failover.Reported{}, fmt.Errorf("port is %d, allowed 1 to 65535", s.Port)
+		return failover.ConsulEntry{}, fmt.Errorf("port is %d, allowed 1 to 65535", s.Port)
 	}
 	r.Port = uint16(s.Port)
 	if err := validEntry(r.Entry); err != nil {
-		return failover.Reported{}, err
+		return failover.ConsulEntry{}, err
 	}
 	if s.ID != serviceID(service, r.Edge) {
-		return failover.Reported{}, fmt.Errorf("edge %s is not the one of service %s", r.Edge, federation.Quote(s.ID))
+		return failover.ConsulEntry{}, fmt.Errorf("edge %s is not the one of service %s", r.Edge, federation.Quote(s.ID))
 	}
 	judge(&r, s.ID, f.Checks)
 	return r, nil
@@ -236,7 +236,7 @@ func said(d failover.Decision) string { return d.State.String() + ": " + d.Reaso
 // judge finds out from an entry's checks what the edge says of itself, and whether it lives.
 // Consul brings a new output to its leader at once only when the status changes with it.
 // What is critical without a word of leaving could serve, as far as is known.
-func judge(r *failover.Reported, id string, checks []check) {
+func judge(r *failover.ConsulEntry, id string, checks []check) {
 	r.Alive = true
 	for _, c := range checks {
 		bad := c.Status != api.HealthPassing && c.Status != api.HealthWarning

@@ -46,7 +46,7 @@ func TestDecode(t *testing.T) {
 	want.Weight = 7
 	entries, refused := decode(defaultService, []held{found("b", 9, api.HealthCritical), found("a", 7, api.HealthPassing)})
 	if len(refused) != 0 || len(entries) != 2 || entries[1].Edge != "b" || entries[1].InService() ||
-		!reflect.DeepEqual(entries[0], failover.Reported{Entry: want, Alive: true, State: federation.EntryInService}) {
+		!reflect.DeepEqual(entries[0], failover.ConsulEntry{Entry: want, Alive: true, State: federation.EntryInService}) {
 		t.Errorf("read %+v, refused %v", entries, refused)
 	}
 }

@@ -100,11 +100,11 @@ func until(t *testing.T, what string, holds func() bool) {
 }
 
 // sees waits until the view has edge so.
-func (r *running) sees(edge string, weight int, passing bool) failover.Reported {
+func (r *running) sees(edge string, weight int, passing bool) failover.ConsulEntry {
 	r.t.Helper()
-	var found failover.Reported
+	var found failover.ConsulEntry
 	until(r.t, fmt.Sprintf("%s sees %s with weight %d, passing %v", r.opts.Edge, edge, weight, passing), func() bool {
-		at := slices.IndexFunc(r.last.Load().Entries, func(e failover.Reported) bool { return e.Edge == edge })
+		at := slices.IndexFunc(r.last.Load().Entries, func(e failover.ConsulEntry) bool { return e.Edge == edge })
 		if at < 0 {
 			return false
 		}
@@ -119,7 +119,7 @@ func (r *running) missing(edge string) {
 	r.t.Helper()
 	until(r.t, r.opts.Edge+" sees no "+edge, func() bool {
 		v := r.last.Load()
-		return !v.Confirmed.IsZero() && !slices.ContainsFunc(v.Entries, func(e failover.Reported) bool { return e.Edge == edge })
+		return !v.Confirmed.IsZero() && !slices.ContainsFunc(v.Entries, func(e failover.ConsulEntry) bool { return e.Edge == edge })
 	})
 }
 
