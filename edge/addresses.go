@@ -45,8 +45,8 @@ func (g *addressGuard) PutEdge(e federation.Edge) {
 func (g *addressGuard) update() {
 	g.mu.Lock() // until the catalog has the policy: a later one must not come first
 	defer g.mu.Unlock()
-	denied := storeListeners(g.edge.process, g.members)
-	ports, networks := g.edge.process.Registration.Denied()
+	denied := storeListeners(g.edge.bootstrap, g.members)
+	ports, networks := g.edge.bootstrap.Registration.Denied()
 	for _, port := range ports {
 		denied[port] = max(denied[port], "") // keeps the owner, if one is known
 	}
@@ -113,7 +113,7 @@ func (g *addressGuard) follow(ctx context.Context) error {
 // listeners returns the addresses of all ports of this edge. A port on every address has one for
 // each address of the machine.
 func (e *Edge) listeners(machine []netip.Addr) string {
-	p := e.process
+	p := e.bootstrap
 	bound := []string{e.admin.Address().String(), p.Gossip.Bind}
 	for _, l := range e.data.listeners {
 		bound = append(bound, l.Address().String())
@@ -121,8 +121,8 @@ func (e *Edge) listeners(machine []netip.Addr) string {
 	if health := e.admin.HealthAddress(); health != nil {
 		bound = append(bound, health.String())
 	}
-	if e.peering.listener != nil {
-		bound = append(bound, e.peering.listener.Address().String())
+	if e.peer.listener != nil {
+		bound = append(bound, e.peer.listener.Address().String())
 	}
 	if p.DNS != nil {
 		bound = append(bound, p.DNS.Address)

@@ -16,7 +16,7 @@ import (
 
 // openAdmin binds the HTTP API.
 func (e *Edge) openAdmin(ctx context.Context, reg *prometheus.Registry) error {
-	c := e.process.Admin
+	c := e.bootstrap.Admin
 	var err error
 	e.admin, err = admin.New(admin.Options{
 		Address:          c.Address,
@@ -24,8 +24,8 @@ func (e *Edge) openAdmin(ctx context.Context, reg *prometheus.Registry) error {
 		KeyFile:          c.TLS.KeyFile,
 		TokensFile:       c.TokensFile,
 		HealthAddress:    c.HealthAddress,
-		AllowedAddresses: e.process.Registration.AllowedCIDRs,
-		MaxInstances:     e.process.Registration.MaxInstancesPerService,
+		AllowedAddresses: e.bootstrap.Registration.AllowedCIDRs,
+		MaxInstances:     e.bootstrap.Registration.MaxInstancesPerService,
 		Self:             e.self,
 		Catalog:          e.catalog,
 		Registry:         func() admin.Registry { return e.registry },
@@ -96,8 +96,8 @@ func (s status) SettingsError() string {
 // certificates are those that the listeners show.
 func (e *Edge) certificates() []api.Certificate {
 	stores := slices.Clip(e.data.stores)
-	if e.peering.store != nil {
-		stores = append(stores, e.peering.store)
+	if e.peer.store != nil {
+		stores = append(stores, e.peer.store)
 	}
 	var list []api.Certificate
 	for _, store := range stores {

@@ -29,7 +29,7 @@ func runChild(file string) {
 		if err != nil {
 			return err
 		}
-		e, err := New(ctx, Options{Process: p, Version: "test", Output: os.Stderr})
+		e, err := New(ctx, Options{Bootstrap: p, Version: "test", Output: os.Stderr})
 		if err != nil {
 			return err
 		}

@@ -193,10 +193,10 @@ func TestIsIsolated(t *testing.T) {
 		{[]federation.EdgeStatus{federation.EdgeDead, federation.EdgeLeft}, true},
 		{[]federation.EdgeStatus{federation.EdgeUnknown}, true}, // it was registered before this edge started
 	} {
-		e := &Edge{self: federation.Edge{ID: "e0"}, peers: newPeers("e0", time.Now, func(federation.Edge, bool) {})}
-		e.peers.hear(federation.Edge{ID: "e0", Status: federation.EdgeAlive})
+		e := &Edge{self: federation.Edge{ID: "e0"}, members: newPeers("e0", time.Now, func(federation.Edge, bool) {})}
+		e.members.hear(federation.Edge{ID: "e0", Status: federation.EdgeAlive})
 		for n, status := range c.others {
-			e.peers.hear(federation.Edge{ID: fmt.Sprintf("e%d", n+1), Status: status})
+			e.members.hear(federation.Edge{ID: fmt.Sprintf("e%d", n+1), Status: status})
 		}
 		if got := e.isIsolated(); got != c.want {
 			t.Errorf("others are %q: %v", c.others, got)

@@ -48,7 +48,7 @@ func TestPingOfAnEdge(t *testing.T) {
 		add("redirect", func(l *config.Listener) { l.TLS, l.RedirectHTTPS = nil, 443 })
 		add("http1", func(l *config.Listener) { l.TLS, l.HTTP2 = nil, false })
 	})
-	for n, l := range w.edge.process.DataListeners() {
+	for n, l := range w.edge.bootstrap.DataListeners() {
 		target := failover.Target{Edge: "az1-edge", Address: w.edge.data.listeners[n].Address().String(), TLS: l.TLS != nil}
 		if err := pingOnce(t, target); err != nil {
 			t.Errorf("listener %s: %v", l.Name, err)

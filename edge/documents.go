@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/health"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/registry/dns"
@@ -30,7 +28,7 @@ type configState struct {
 // startConfig applies the documents or, when they are rejected, the last good
 // ones from the data folder. An edge that never had any does not start.
 func (e *Edge) startConfig() error {
-	docs, problem := config.ReadDocuments(e.process.Documents)
+	docs, problem := config.ReadDocuments(e.bootstrap.Documents)
 	if problem == nil {
 		if problem = e.apply(docs); problem == nil {
 			return nil
@@ -50,7 +48,7 @@ func (e *Edge) startConfig() error {
 	return nil
 }
 
-func (e *Edge) lastGoodPath() string { return filepath.Join(e.process.DataDir, "documents.json") }
+func (e *Edge) lastGoodPath() string { return filepath.Join(e.bootstrap.DataDir, "documents.json") }
 
 // followDocuments applies each new set until ctx ends.
 func (e *Edge) followDocuments(ctx context.Context) error {
@@ -82,7 +80,7 @@ func (e *Edge) apply(docs *config.Documents) error {
 	}
 	e.lastGood.Lock()
 	defer e.lastGood.Unlock()
-	e.lastGood.unsaved = &config.LastGood{Documents: docs, Source: e.process.Documents, Applied: applied}
+	e.lastGood.unsaved = &config.LastGood{Documents: docs, Source: e.bootstrap.Documents, Applied: applied}
 	if err := e.saveLastGood(); err != nil {
 		e.log.Warn("configuration is active, but could not be saved for the next start; trying again", "error", err)
 	}
@@ -194,7 +192,7 @@ func (e *Edge) reject(problem error, source string) {
 	state.problem = problem
 	e.config.Store(&state)
 	e.metrics.reloaded(false)
-	log := e.log.With("problem", config.Summary(problem), "check", "grayfed validate "+e.process.Documents,
+	log := e.log.With("problem", config.Summary(problem), "check", "grayfed validate "+e.bootstrap.Documents,
 		"config", state.documents.Hash, "applied", state.applied, "age", e.now().Sub(state.applied).Round(time.Second).String())
 	if source != "" {
 		log.Warn("configuration rejected, starting with the last good one", "read_from", source)
@@ -227,36 +225,4 @@ func healthChecks(docs *config.Documents) map[string]health.Check {
 		}
 	}
 	return checks
-}
-
-// gatewayConfig is the documents as the gateway takes them.
-func gatewayConfig(docs *config.Documents) gateway.Config {
-	c := gateway.Config{
-		Routes:   make([]gateway.Route, len(docs.Routes)),
-		Services: docs.Services,
-		Releases: docs.Releases,
-		Policies: make(map[string]gateway.Policy, len(docs.Policies)),
-	}
-	for n := range docs.Routes {
-		r := &docs.Routes[n]
-		c.Routes[n] = gateway.Route{
-			Route:     r.Route,
-			RateLimit: r.RateLimit,
-			Timeouts: exchange.Timeouts{
-				Connect: r.Timeouts.Connect, TLS: r.Timeouts.TLS, Head: r.Timeouts.ResponseHeader, Idle: r.Timeouts.Idle,
-			},
-			PerTry:         r.Timeouts.PerTry,
-			RequestTimeout: r.Timeouts.Request,
-			Retries:        r.Retries.Attempts,
-			RetryOn:        retryOn(r.Retries.RetryOn),
-			Hash:           hashKeys(r.Hash),
-			Rewrite:        r.UpstreamRewrite(),
-		}
-	}
-	for n := range docs.Routes {
-		name := docs.Routes[n].Service
-		policy := docs.Policy(name)
-		c.Policies[name] = gatewayPolicy(&policy)
-	}
-	return c
 }

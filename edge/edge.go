@@ -22,7 +22,6 @@ import (
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/edge/observe"
-	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/failover"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/gossip"
@@ -32,13 +31,13 @@ import (
 
 // Edge is one gateway of the federation.
 type Edge struct {
-	process  *config.Bootstrap // only Shutdown changes, in Run
-	settings atomic.Pointer[settingsState]
-	version  string
-	log      *slog.Logger
-	level    *slog.LevelVar // of log
-	reloads  <-chan os.Signal
-	output   *logOutput
+	bootstrap *config.Bootstrap // only Shutdown changes, in Run
+	settings  atomic.Pointer[settingsState]
+	version   string
+	log       *slog.Logger
+	level     *slog.LevelVar // of log
+	reloads   <-chan os.Signal
+	output    *logOutput
 	// logLimit bounds what is written to log.
 	logLimit *logLimit
 	onPhase  func(Phase, time.Duration)
@@ -48,7 +47,7 @@ type Edge struct {
 
 	clock     *federation.Clock
 	catalog   *federation.Catalog
-	peers     *peers
+	members   *peers
 	addresses addressGuard
 	registry  *registry.Registry
 	gossip    *gossip.Gossip
@@ -67,14 +66,14 @@ type Edge struct {
 	now         func() time.Time
 	ejected     ejections
 
-	viewed chan struct{} // closed once the gateway has its first whole view of the federation
+	hasView chan struct{} // closed once the gateway has its first whole view of the federation
 
-	data        data
+	data        dataListeners
 	panics      *panics
 	upstreamTLS *certs.Client // to instances
 	urlTLS      *certs.Client // to upstreams that are URLs
 	etcdTLS     *certs.Client
-	peering     peering
+	peer        peerListener
 	admin       *admin.Server
 	events      *admin.Events
 
@@ -89,10 +88,10 @@ func New(ctx context.Context, opts Options) (_ *Edge, err error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	p := opts.Process
+	p := opts.Bootstrap
 	e := &Edge{
-		process: p, version: opts.Version, reloads: opts.Reload, onPhase: opts.onPhase(),
-		announceNow: make(chan struct{}, 1), viewed: make(chan struct{}), now: opts.now(), ejected: make(ejections),
+		bootstrap: p, version: opts.Version, reloads: opts.Reload, onPhase: opts.onPhase(),
+		announceNow: make(chan struct{}, 1), hasView: make(chan struct{}), now: opts.now(), ejected: make(ejections),
 	}
 	e.output = newLogOutput(opts.Output, func(lines int) {
 		e.log.Warn("log lines were lost, since nobody read the edge's output", "lines", lines)
@@ -124,8 +123,8 @@ func New(ctx context.Context, opts Options) (_ *Edge, err error) {
 	}
 
 	reg := newRegisterer()
-	e.peers = newPeers(p.ID, time.Now, e.edgeChanged)
-	e.addresses.peers, e.addresses.edge = e.peers, e
+	e.members = newPeers(p.ID, time.Now, e.edgeChanged)
+	e.addresses.peers, e.addresses.edge = e.members, e
 	e.catalog = federation.NewCatalog(federation.CatalogOptions{
 		Self:       p.ID,
 		NewRuntime: func(i *federation.Instance) federation.Runtime { return e.gateway.NewRuntime(i) },
@@ -210,9 +209,9 @@ func (e *Edge) Run(ctx context.Context) error {
 	g.start(&running, "upstream certificates", e.upstreamTLS.Run)
 	g.start(&running, "authorities of upstream URLs", e.urlTLS.Run)
 	g.start(&running, "certificates for etcd", e.etcdTLS.Run)
-	if e.peering.listener != nil {
-		g.start(&running, "certificates of edges", e.peering.store.Run)
-		g.start(&running, "authorities of edges", e.peering.tls.Run)
+	if e.peer.listener != nil {
+		g.start(&running, "certificates of edges", e.peer.store.Run)
+		g.start(&running, "authorities of edges", e.peer.tls.Run)
 	}
 	if e.accessLog != nil {
 		g.start(&running, "access log", e.accessLog.Run)
@@ -227,8 +226,8 @@ func (e *Edge) Run(ctx context.Context) error {
 	g.start(&running, "gossip", e.gossip.Run)
 	g.start(&running, "health monitor", func(ctx context.Context) error {
 		select { // before, it could probe listeners of the federation
-		case <-e.viewed:
-		case <-time.After(viewWithin):
+		case <-e.hasView:
+		case <-time.After(viewTimeout):
 		case <-ctx.Done():
 		}
 		return e.monitor.Run(ctx)
@@ -281,13 +280,13 @@ const slowStart = 2 * time.Second
 func (e *Edge) tellReady(ctx context.Context) error {
 	slow := time.NewTimer(slowStart)
 	defer slow.Stop()
-	ready := []<-chan struct{}{e.gossip.Ready(), e.viewed}
+	ready := []<-chan struct{}{e.gossip.Ready(), e.hasView}
 	for len(ready) > 0 {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-slow.C:
-			e.log.Warn("edge is not ready yet", "edge", e.self.ID, "reason", e.notReady(), "etcd", e.process.Etcd.Endpoints)
+			e.log.Warn("edge is not ready yet", "edge", e.self.ID, "reason", e.notReady(), "etcd", e.bootstrap.Etcd.Endpoints)
 		case <-ready[0]:
 			ready = ready[1:]
 		}
@@ -310,7 +309,7 @@ func (e *Edge) Starting() error {
 // Alive asks the edge on its main listener for a sign of life, as other edges do. An edge
 // that is stopping counts as alive.
 func (e *Edge) Alive(ctx context.Context) error {
-	_, err := ping(ctx, failover.Target{Edge: e.self.ID, Address: e.data.mainListener().Address().String(), TLS: e.process.Listen.TLS != nil})
+	_, err := ping(ctx, failover.Target{Edge: e.self.ID, Address: e.data.mainListener().Address().String(), TLS: e.bootstrap.Listen.TLS != nil})
 	if e.draining.Load() {
 		return nil
 	}
@@ -323,59 +322,15 @@ func (e *Edge) notReady() error {
 		return errors.New("the edge is stopping")
 	}
 	select {
-	case <-e.viewed:
+	case <-e.hasView:
 		return nil
 	default:
 		return errors.New("no full snapshot of the registry yet: etcd has not answered and no earlier one is kept")
 	}
 }
 
-func (e *Edge) newGateway(reg prometheus.Registerer) error {
-	p := e.process
-	rungs := make([]string, 0, route.RungCount)
-	for r := range route.RungCount {
-		rungs = append(rungs, route.Rung(r).String())
-	}
-	requests, err := observe.NewRequests(reg, rungs)
-	if err != nil {
-		return fmt.Errorf("register request metrics: %w", err)
-	}
-	if p.Log.Access {
-		e.accessLog, err = observe.NewAccessLog(observe.AccessLogOptions{
-			Output: accessOutput{e.output}, Queue: p.Log.AccessQueue, Registerer: reg,
-		})
-		if err != nil {
-			return fmt.Errorf("open access log: %w", err)
-		}
-	}
-	e.gateway, err = gateway.New(gateway.Options{
-		Topology:       route.Topology{Zone: p.Zone, Region: p.Region, ZoneOrder: p.ZoneOrder},
-		NewTransport:   e.newTransport,
-		MaxRequests:    e.maxRequests,
-		Through:        e.throughPeers,
-		NewPeer:        e.newPeer,
-		Peers:          p.Peer.Address != "",
-		Monitor:        e.monitor,
-		TrustedProxies: p.TrustedProxies,
-		Forwarded:      p.Forwarded,
-		Edge:           p.ID,
-		Federation:     federationName(p.Etcd.Prefix),
-		PanicThreshold: p.Health.PanicThreshold,
-		ConnectTimeout: p.Upstream.ConnectTimeout,
-		DrainTimeout:   p.Shutdown.DrainTimeout,
-		Requests:       requests,
-		AccessLog:      e.accessLog,
-		Registerer:     reg,
-		Log:            e.log,
-		OnPanic:        e.panics.of("gateway"),
-		OnZone:         e.zoneEvent,
-		PublishLoad:    func(key federation.Key, inFlight int64) { e.gossip.PublishLoad(key, inFlight) },
-	})
-	return err
-}
-
 func (e *Edge) healthOptions(reg prometheus.Registerer) health.Options {
-	h := e.process.Health
+	h := e.bootstrap.Health
 	return health.Options{
 		Self: e.self.ID, Zone: e.self.Zone, Incarnation: e.self.Incarnation,
 		Probing: health.Probing{
@@ -387,7 +342,7 @@ func (e *Edge) healthOptions(reg prometheus.Registerer) health.Options {
 			ConsecutiveConnectFailures: h.OutlierDetection.ConnectFailures, ConsecutiveGatewayFailures: h.OutlierDetection.GatewayFailures,
 			FailurePercentageThreshold: h.OutlierDetection.FailurePercentage, FailurePercentageRequestVolume: h.OutlierDetection.RequestVolume,
 		},
-		RefreshInterval: gossipTiming(e.process.Gossip).RefreshInterval,
+		RefreshInterval: gossipTiming(e.bootstrap.Gossip).RefreshInterval,
 		Sink:            e.ownEvidence,
 		OnPanic:         e.panics.of("health_probe"),
 		Registerer:      reg,
@@ -395,7 +350,7 @@ func (e *Edge) healthOptions(reg prometheus.Registerer) health.Options {
 }
 
 func (e *Edge) newRegistry(lives []uint64, reg prometheus.Registerer) error {
-	c := e.process.Etcd
+	c := e.bootstrap.Etcd
 	var password func() (string, error)
 	if c.PasswordFile != "" {
 		password = func() (string, error) { return firstLine(c.PasswordFile) }
@@ -429,9 +384,9 @@ func (e *Edge) newRegistry(lives []uint64, reg prometheus.Registerer) error {
 		},
 		Gone:      e.instanceGone,
 		OnEvent:   e.instanceEvent,
-		CachePath: filepath.Join(e.process.DataDir, "snapshot.json"),
-		QueuePath: filepath.Join(e.process.DataDir, "queue.json"),
-		OrphanTTL: e.process.Registration.OrphanTTL,
+		CachePath: filepath.Join(e.bootstrap.DataDir, "snapshot.json"),
+		QueuePath: filepath.Join(e.bootstrap.DataDir, "queue.json"),
+		OrphanTTL: e.bootstrap.Registration.OrphanTTL,
 		Now:       e.now,
 
 		CompactionRetention: c.CompactionRetention,
@@ -440,7 +395,7 @@ func (e *Edge) newRegistry(lives []uint64, reg prometheus.Registerer) error {
 }
 
 func (e *Edge) newGossip(reg prometheus.Registerer) error {
-	c := e.process.Gossip
+	c := e.bootstrap.Gossip
 	var keys [][]byte
 	var err error
 	if c.KeyFile != "" {

@@ -247,14 +247,14 @@ func TestNewGivesBackWhatItTook(t *testing.T) {
 	free := p.Admin.Address
 	p.Admin.Address = taken.Addr().String()
 	for range 2 { // the second finds the folder and the data port free again
-		_, err := New(context.Background(), Options{Process: p, Output: io.Discard})
+		_, err := New(context.Background(), Options{Bootstrap: p, Output: io.Discard})
 		if err == nil || !strings.Contains(err.Error(), p.Admin.Address) {
 			t.Fatalf("the taken port is not named: %v", err)
 		}
 	}
 	p.Admin.Address = free
 	e := start(t, p)
-	_, err = New(context.Background(), Options{Process: p, Output: io.Discard})
+	_, err = New(context.Background(), Options{Bootstrap: p, Output: io.Discard})
 	if err == nil || !strings.Contains(err.Error(), p.DataDir) {
 		t.Errorf("a second edge on the same folder: %v", err)
 	}

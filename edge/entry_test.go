@@ -31,7 +31,7 @@ func TestOlderViewProvesNothing(t *testing.T) {
 func TestServesUntilAnswersHaveRunOut(t *testing.T) {
 	for ttl, want := range map[time.Duration]time.Duration{0: time.Second, time.Minute: time.Minute} {
 		p := &config.Bootstrap{DNS: &config.DNS{TTL: ttl}, Shutdown: config.Shutdown{DrainTimeout: time.Millisecond}}
-		f := &dnsFailover{edge: &Edge{process: p}}
+		f := &dnsFailover{edge: &Edge{bootstrap: p}}
 		if got := f.kept(); got < want {
 			t.Errorf("with a ttl of %s it serves for %s", ttl, got)
 		}

@@ -63,7 +63,7 @@ type picture struct {
 // newFailover prepares what the settings ask for; without a failover section
 // that is nothing.
 func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error {
-	c := e.process.Failover
+	c := e.bootstrap.Failover
 	if c == nil {
 		return nil
 	}
@@ -93,7 +93,7 @@ func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error
 	// A probe has ended when the next heartbeat comes.
 	f.probes.timeout = f.options.CheckInterval * 9 / 10
 	f.tracker = failover.NewTracker(failover.TrackerOptions{
-		Self: e.self.ID, Options: &f.options, JoinWithin: gossipTiming(e.process.Gossip).JoinWithin(), IsRejected: e.peers.refuses,
+		Self: e.self.ID, Options: &f.options, JoinWithin: gossipTiming(e.bootstrap.Gossip).JoinWithin(), IsRejected: e.members.refuses,
 	})
 	if err := f.newPublisher(reg); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (e *Edge) newFailover(ctx context.Context, reg prometheus.Registerer) error
 }
 
 func (f *dnsFailover) newPublisher(reg prometheus.Registerer) error {
-	c := f.edge.process.Consul
+	c := f.edge.bootstrap.Consul
 	if c == nil {
 		return nil
 	}
@@ -132,25 +132,25 @@ func (f *dnsFailover) newPublisher(reg prometheus.Registerer) error {
 func (f *dnsFailover) checkURL() string {
 	const path = "/v1/failover/check"
 	e := f.edge
-	if url := e.process.Consul.CheckURL; url != "" {
+	if url := e.bootstrap.Consul.CheckURL; url != "" {
 		return url
 	}
 	if health := e.admin.HealthAddress(); health != nil {
-		host, _, _ := net.SplitHostPort(e.process.Gossip.Advertise) // validated
+		host, _, _ := net.SplitHostPort(e.bootstrap.Gossip.Advertise) // validated
 		return "http://" + advertised(health, host) + path
 	}
 	return e.self.Admin + path
 }
 
 func (f *dnsFailover) newServer(ctx context.Context, reg prometheus.Registerer) error {
-	c := f.edge.process.DNS
+	c := f.edge.bootstrap.DNS
 	if c == nil {
 		return nil
 	}
 	var err error
 	f.server, err = dnsserver.New(ctx, dnsserver.Options{
 		Address: c.Address, Domain: c.Domain, TTL: c.TTL, Nameservers: c.Nameservers,
-		HTTPS: f.edge.process.Listen.TLS != nil, Log: f.edge.log, Registerer: reg,
+		HTTPS: f.edge.bootstrap.Listen.TLS != nil, Log: f.edge.log, Registerer: reg,
 		OnPanic: f.edge.panics.of("dns_server"),
 	})
 	if err != nil {
@@ -210,7 +210,7 @@ func (f *dnsFailover) run(ctx context.Context) error {
 	// Between two heartbeats, a standby looks again whether all primaries are lost.
 	again := time.NewTicker(f.options.CheckInterval / 8)
 	defer again.Stop()
-	viewed, leaving, left := f.edge.viewed, f.leaving, f.left
+	viewed, leaving, left := f.edge.hasView, f.leaving, f.left
 	for {
 		select {
 		case <-ctx.Done():
@@ -272,7 +272,7 @@ func (f *dnsFailover) leaderView() *consul.View {
 
 // observe takes what the registry, gossip and Consul know now.
 func (f *dnsFailover) observe() {
-	edges := f.edge.peers.all()
+	edges := f.edge.members.all()
 	heard := make([]failover.Member, 0, len(edges))
 	for n := range edges {
 		if h, ok := heardOf(&edges[n], f.hears(edges[n].ID)); ok {
@@ -340,7 +340,7 @@ func (f *dnsFailover) answer(p picture) {
 	seen := append(others, failover.Own(f.weighted(p.decision), p.decision.State))
 	p.shares = failover.Answer(seen)
 	alone := len(p.shares) == 1 && p.shares[0].Edge == f.edge.self.ID
-	if alone && p.decision.State == federation.EntryNotReady && time.Since(f.started) < viewWithin {
+	if alone && p.decision.State == federation.EntryNotReady && time.Since(f.started) < viewTimeout {
 		p.shares = nil // it may know nobody yet but itself: resolvers ask another edge
 	}
 	f.shown.Store(&p)
@@ -396,7 +396,7 @@ func (f *dnsFailover) leave() {
 // does not get through, by their next probe. What they answered before is kept for its TTL.
 func (f *dnsFailover) kept() time.Duration {
 	ttl := time.Second // the default of other edges
-	if dns := f.edge.process.DNS; dns != nil {
+	if dns := f.edge.bootstrap.DNS; dns != nil {
 		ttl = max(ttl, dns.TTL)
 	}
 	return max(gossip.RefreshInterval, 2*f.options.CheckInterval) + ttl

@@ -92,7 +92,7 @@ func (r *running) answers(want map[string]int) func() error {
 func TestEntryOnceReady(t *testing.T) {
 	p := failoverSettings(t, "az1", "http://127.0.0.1:1")
 	p.Failover.CheckInterval, p.Failover.Hold, p.Failover.StepInterval = time.Minute, time.Minute, time.Minute
-	e, err := New(t.Context(), Options{Process: p, Output: io.Discard})
+	e, err := New(t.Context(), Options{Bootstrap: p, Output: io.Discard})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestEntryOnceReady(t *testing.T) {
 		}
 	}
 	eventually(t, "an edge that starts is not answered", state(federation.EntryNotReady, 0))
-	close(e.viewed)
+	close(e.hasView)
 	eventually(t, "one that is ready is answered", state(federation.EntryWaiting, 1))
 	stop()
 	running.Wait()

@@ -29,7 +29,7 @@ func (s failoverStatus) Failover() api.Failover {
 		told.Consul = apiConsul(f.publisher.Status())
 	}
 	if f.server != nil {
-		c := e.process.DNS
+		c := e.bootstrap.DNS
 		told.DNS = &api.FailoverDNS{Domain: c.Domain, Address: f.server.Address().String(), TTLMS: c.TTL.Milliseconds()}
 	}
 	p := f.shown.Load()

@@ -92,17 +92,6 @@ func advertised(listener net.Addr, reachable string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// federationName returns what tells a federation from others in CDN-Loop: a token made of the
-// prefix of its keys, such as "grayfed" of "/grayfed/"; "" if nothing is left of it.
-func federationName(prefix string) string {
-	return strings.Map(func(c rune) rune {
-		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' {
-			return c
-		}
-		return '-'
-	}, strings.Trim(prefix, "/"))
-}
-
 // firstLine is that of a file that holds a secret.
 func firstLine(path string) (string, error) {
 	data, err := os.ReadFile(path)

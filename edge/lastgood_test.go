@@ -88,7 +88,7 @@ func TestUnusableLastGoodDocuments(t *testing.T) {
 		t.Helper()
 		writeFile(t, p.Documents, "- typo: 1\n")
 		defer writeFile(t, p.Documents, testDocuments)
-		_, err := New(context.Background(), Options{Process: p, Output: io.Discard})
+		_, err := New(context.Background(), Options{Bootstrap: p, Output: io.Discard})
 		if _, ok := errors.AsType[config.Problems](err); !ok {
 			t.Fatalf("started, or failed without the problems: %v", err)
 		}

@@ -119,7 +119,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 			count(d.refused, uint64(n), c.protocol, reason)
 		}
 	}
-	for n, l := range e.process.DataListeners() {
+	for n, l := range e.bootstrap.DataListeners() {
 		sockets := e.data.listeners[n].Stats()
 		count(d.accepted, sockets.Accepted, l.Name)
 		count(d.acceptFailed, sockets.Failed, l.Name)
@@ -149,7 +149,7 @@ type codecCounts struct {
 	refused               map[string]int64 // by reason
 }
 
-func (d *data) counts() []codecCounts {
+func (d *dataListeners) counts() []codecCounts {
 	one := codecCounts{protocol: "http/1", refused: make(map[string]int64)}
 	for _, codec := range append([]*http1.Server{d.codec1}, d.redirects...) {
 		s := codec.Stats()

@@ -12,8 +12,8 @@ import (
 
 // Options configure an [Edge].
 type Options struct {
-	// Process is the settings of edge.yaml. Required.
-	Process *config.Bootstrap
+	// Bootstrap is the settings of edge.yaml. Required.
+	Bootstrap *config.Bootstrap
 	// Version is the program's, for people.
 	Version string
 	// Output takes the access log and the process log. Required.
@@ -54,10 +54,10 @@ func (o *Options) now() func() time.Time {
 }
 
 func (o *Options) validate() error {
-	if o.Process == nil || o.Output == nil {
+	if o.Bootstrap == nil || o.Output == nil {
 		return errors.New("an edge needs its settings and an output")
 	}
-	return o.Process.Validate()
+	return o.Bootstrap.Validate()
 }
 
 // newLog returns the process log as the settings want it, its level, and what bounds it.

@@ -133,8 +133,8 @@ func (r *running) expectUnblamed() {
 func (r *running) cutPeering() {
 	now, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = r.edge.peering.listener.Close()
-	_ = r.edge.peering.codec.Drain(now) // cut: it says so
+	_ = r.edge.peer.listener.Close()
+	_ = r.edge.peer.codec.Drain(now) // cut: it says so
 }
 
 // knows waits until an edge counts the usable instances of a tag in a zone.

@@ -193,7 +193,7 @@ func TestStrangersLeaveRoomForEdges(t *testing.T) {
 	az1 := f.start("az1-edge", "az1", releaseDocuments("strict"), func(p *config.Bootstrap) {
 		p.Listen.Timeouts.ReadHeader = time.Hour // a handshake ends for no other reason
 	})
-	address := az1.edge.peering.listener.Address().String()
+	address := az1.edge.peer.listener.Address().String()
 	var first net.Conn
 	for range listen.MaxUnauthenticated + 1 {
 		conn, err := net.Dial("tcp", address)
@@ -237,7 +237,7 @@ func TestOnlyEdgesAreLetIn(t *testing.T) {
 		t.Errorf("az2 let in %v", got)
 	}
 
-	address := az1.edge.peering.listener.Address().String()
+	address := az1.edge.peer.listener.Address().String()
 	shake := func(files *config.TLSFiles) error { return shakeHands(t, address, files) }
 	own, foreign := f.peers.issue("az9-edge"), stranger.issue("az9-edge")
 	if err := shake(&own); err != nil {

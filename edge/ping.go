@@ -7,20 +7,20 @@ import (
 	"github.com/grayfed/grayfed/edge/gateway"
 )
 
-// pinged is the gateway, except that OPTIONS * is answered here (RFC 9110, section
+// pingHandler is the gateway, except that OPTIONS * is answered here (RFC 9110, section
 // 9.3.7): 204 when the edge is ready for requests, else 503, as /readyz says. Load
 // balancers can check it. The other edges ask for it at every heartbeat, and any answer
 // tells them that this edge is alive. No route can have it, no endpoint sees it, and
 // neither access log nor request metrics count it.
-type pinged struct {
+type pingHandler struct {
 	*gateway.Gateway
 	ready func() error
 }
 
-var _ exchange.Handler = pinged{}
+var _ exchange.Handler = pingHandler{}
 
 // Serve implements [exchange.Handler].
-func (p pinged) Serve(x *exchange.Exchange) {
+func (p pingHandler) Serve(x *exchange.Exchange) {
 	if !isPing(x) {
 		p.Gateway.Serve(x)
 		return
@@ -33,7 +33,7 @@ func (p pinged) Serve(x *exchange.Exchange) {
 }
 
 // Done implements [exchange.Handler].
-func (p pinged) Done(x *exchange.Exchange, err error) {
+func (p pingHandler) Done(x *exchange.Exchange, err error) {
 	if !isPing(x) {
 		p.Gateway.Done(x, err)
 	}

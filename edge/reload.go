@@ -20,9 +20,9 @@ func (e *Edge) reload() {
 	e.upstreamTLS.Reload()
 	e.urlTLS.Reload()
 	e.etcdTLS.Reload()
-	if e.peering.listener != nil {
-		e.peering.store.Reload()
-		e.peering.tls.Reload()
+	if e.peer.listener != nil {
+		e.peer.store.Reload()
+		e.peer.tls.Reload()
 	}
 	e.admin.Reload()
 	e.reloadKeys()
@@ -55,16 +55,16 @@ func reloadable(key string) bool { return key == "log.level" || strings.HasPrefi
 // reloadSettings applies what has changed in edge.yaml, and returns it, and whether
 // the file is valid.
 func (e *Edge) reloadSettings() (changed []string, valid bool) {
-	if e.process.File == "" {
+	if e.bootstrap.File == "" {
 		return nil, true // made in code
 	}
 	before := e.settings.Load()
-	read, err := config.LoadBootstrap(e.process.File)
+	read, err := config.LoadBootstrap(e.bootstrap.File)
 	if err != nil {
 		e.settings.Store(&settingsState{settings: before.settings, problem: err})
 		e.events.Publish(api.Event{Type: api.EventSettingsRejected, Time: e.now().UTC(), Detail: config.Summary(err)})
 		e.log.Warn("edge.yaml is invalid, keeping the previous settings, but a restart would fail",
-			"problem", config.Summary(err), "check", "grayfed validate "+e.process.File)
+			"problem", config.Summary(err), "check", "grayfed validate "+e.bootstrap.File)
 		return nil, false
 	}
 	var restart []string
@@ -88,7 +88,7 @@ func (e *Edge) reloadSettings() (changed []string, valid bool) {
 		e.events.Publish(api.Event{Type: api.EventSettingsApplied, Time: e.now().UTC()})
 	}
 	e.level.Set(logLevel(read.Log))
-	e.process.Shutdown = read.Shutdown
+	e.bootstrap.Shutdown = read.Shutdown
 	e.gateway.SetDrainTimeout(read.Shutdown.DrainTimeout)
 	if len(restart) > 0 {
 		e.log.Warn("settings have changed that need a restart", "settings", restart)
@@ -98,7 +98,7 @@ func (e *Edge) reloadSettings() (changed []string, valid bool) {
 
 // reloadKeys reads the keys of gossip.
 func (e *Edge) reloadKeys() {
-	if file := e.process.Gossip.KeyFile; file != "" {
+	if file := e.bootstrap.Gossip.KeyFile; file != "" {
 		keys, err := gossip.ReadKeys(file)
 		changed := false
 		if err == nil {

@@ -112,7 +112,7 @@ func start(t testing.TB, p *config.Bootstrap, prepare ...func(*Edge)) *running {
 	t.Helper()
 	r := &running{t: t, log: &lockedBuffer{}}
 	var err error
-	r.edge, err = New(context.Background(), Options{Process: p, Version: "test", Output: r.log})
+	r.edge, err = New(context.Background(), Options{Bootstrap: p, Version: "test", Output: r.log})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 // and name; all for "".
 func (d documents) Config(key string) api.Config {
 	answer := api.Config{
-		File: d.edge.process.File, Settings: []api.Setting{}, SettingsError: status(d).SettingsError(),
+		File: d.edge.bootstrap.File, Settings: []api.Setting{}, SettingsError: status(d).SettingsError(),
 		Documents: status(d).Documents(), Contents: []api.DocumentSettings{},
 	}
 	state := d.edge.settings.Load()

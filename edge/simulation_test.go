@@ -21,7 +21,7 @@ func simulated(t *testing.T) simulation.Grayfed {
 	}
 	p := config.DefaultBootstrap()
 	p.Log.Level = "error"
-	e := &Edge{process: p}
+	e := &Edge{bootstrap: p}
 	e.log, _, _ = newLog(p.Log, t.Output())
 	if e.upstreamTLS, err = certs.NewClient(certs.ClientOptions{Name: "upstream", Log: e.log}); err != nil {
 		t.Fatal(err)

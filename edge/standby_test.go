@@ -26,7 +26,7 @@ func TestStandbyStartsDuringTheLoss(t *testing.T) {
 	withConsul(cluster, p1, p2, p3)
 	impatient := func(e *Edge) {
 		e.failover.tracker = failover.NewTracker(failover.TrackerOptions{
-			Self: e.self.ID, Options: &e.failover.options, JoinWithin: 2 * time.Second, IsRejected: e.peers.refuses,
+			Self: e.self.ID, Options: &e.failover.options, JoinWithin: 2 * time.Second, IsRejected: e.members.refuses,
 		})
 	}
 	one, two := startChild(t, p1), startChild(t, p2)

@@ -13,7 +13,7 @@ const leavingTime = 15 * time.Second
 
 // leavesWithin returns for how long clients may be served before no more are let in.
 func (e *Edge) leavesWithin() time.Duration {
-	delay := e.process.Shutdown.Delay
+	delay := e.bootstrap.Shutdown.Delay
 	if e.failover == nil {
 		return delay
 	}
@@ -22,14 +22,14 @@ func (e *Edge) leavesWithin() time.Duration {
 
 // stopsWithin returns how long a stop may take.
 func (e *Edge) stopsWithin() time.Duration {
-	return e.leavesWithin() + e.process.Shutdown.DrainTimeout + leavingTime
+	return e.leavesWithin() + e.bootstrap.Shutdown.DrainTimeout + leavingTime
 }
 
 // leave keeps serving clients until they are sent elsewhere: for the delay that load
 // balancers need to see that /readyz fails, and until DNS sends nobody here. Meanwhile
 // kept connections are closed one after another, so that few are left in the end.
 func (e *Edge) leave(served bool) {
-	s := e.process.Shutdown
+	s := e.bootstrap.Shutdown
 	if !served {
 		s.Delay = 0 // load balancers send nobody here yet
 	}
@@ -54,7 +54,7 @@ type drainer interface{ Drain(context.Context) error }
 // cuts the requests that last longer than the settings say.
 func (e *Edge) drain(ended <-chan error, listeners int) error {
 	ctx, cancel := context.WithCancel(context.Background())
-	limit := time.AfterFunc(e.process.Shutdown.DrainTimeout, func() {
+	limit := time.AfterFunc(e.bootstrap.Shutdown.DrainTimeout, func() {
 		if n := e.requests(); n > 0 {
 			e.log.Warn("requests did not end within shutdown.drain_timeout, cutting them", "edge", e.self.ID, "requests", n)
 		}
@@ -62,13 +62,13 @@ func (e *Edge) drain(ended <-chan error, listeners int) error {
 	})
 	defer limit.Stop()
 	e.log.Info("edge accepts no more connections and lets requests end", "edge", e.self.ID,
-		"requests", e.requests(), "at_most", e.process.Shutdown.DrainTimeout.String())
+		"requests", e.requests(), "at_most", e.bootstrap.Shutdown.DrainTimeout.String())
 	codecs := []drainer{e.data.codec1, e.data.codec2}
 	for _, codec := range e.data.redirects {
 		codecs = append(codecs, codec)
 	}
-	if e.peering.codec != nil {
-		codecs = append(codecs, e.peering.codec)
+	if e.peer.codec != nil {
+		codecs = append(codecs, e.peer.codec)
 	}
 	var draining sync.WaitGroup
 	for _, codec := range codecs {
@@ -92,8 +92,8 @@ func (e *Edge) drain(ended <-chan error, listeners int) error {
 func (e *Edge) requests() int {
 	one := e.data.codec1.Stats()
 	n := one.Active + one.Tunnels + e.data.codec2.Stats().Streams
-	if e.peering.codec != nil {
-		n += e.peering.codec.Stats().Streams
+	if e.peer.codec != nil {
+		n += e.peer.codec.Stats().Streams
 	}
 	return n
 }

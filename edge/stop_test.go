@@ -96,7 +96,7 @@ func TestAlive(t *testing.T) {
 
 // TestStopsWithin: the time that is told covers the wait for DNS answers to run out.
 func TestStopsWithin(t *testing.T) {
-	e := &Edge{process: &config.Bootstrap{
+	e := &Edge{bootstrap: &config.Bootstrap{
 		Shutdown: config.Shutdown{Delay: 10 * time.Second, DrainTimeout: time.Minute},
 		DNS:      &config.DNS{TTL: time.Minute},
 	}}

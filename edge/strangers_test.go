@@ -116,7 +116,7 @@ func TestForgedMemberIsNotAnswered(t *testing.T) {
 	honest := map[string]int{"203.0.113.1": 50}
 	eventually(t, "the edge is answered", one.answers(honest))
 	eventually(t, "the edge has heard from etcd who counts", func() error {
-		if _, only := one.edge.peers.addresses(); !only {
+		if _, only := one.edge.members.addresses(); !only {
 			return errors.New("anybody does")
 		}
 		return nil
@@ -139,7 +139,7 @@ func TestForgedMemberIsNotAnswered(t *testing.T) {
 
 	stopEtcd()
 	eventually(t, "the edge has lost etcd", func() error {
-		if _, only := one.edge.peers.addresses(); only {
+		if _, only := one.edge.members.addresses(); only {
 			return errors.New("etcd still decides who counts")
 		}
 		return nil

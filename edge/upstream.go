@@ -18,7 +18,7 @@ import (
 // URLs. The latter may be strangers: the server name and the client certificate
 // are for instances only, and public authorities are trusted as well.
 func (e *Edge) newUpstreamTLS(reg prometheus.Registerer) error {
-	c := e.process.Upstream.TLS
+	c := e.bootstrap.Upstream.TLS
 	var err error
 	e.upstreamTLS, err = certs.NewClient(certs.ClientOptions{
 		Name: "upstream", CAFile: c.CAFile, ServerName: c.ServerName,
@@ -42,9 +42,9 @@ const streamsPerConn = 100
 // maxRequests returns how many requests the transport to an endpoint carries at once.
 func (e *Edge) maxRequests(i *federation.Instance) int {
 	if i.Protocol == federation.H2 || i.Protocol == federation.H2C {
-		return streamsPerConn * e.process.Upstream.MaxConnections
+		return streamsPerConn * e.bootstrap.Upstream.MaxConnections
 	}
-	return e.process.Upstream.MaxConnections
+	return e.bootstrap.Upstream.MaxConnections
 }
 
 // newTransport carries requests to an endpoint, in its protocol.
@@ -67,7 +67,7 @@ func (e *Edge) newTransport(i *federation.Instance) (gateway.Upstream, error) {
 }
 
 func (e *Edge) http1Transport(i *federation.Instance) http1.TransportOptions {
-	u := e.process.Upstream
+	u := e.bootstrap.Upstream
 	return http1.TransportOptions{
 		Address: i.Address, Engine: e.data.engine1,
 		ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
@@ -75,7 +75,7 @@ func (e *Edge) http1Transport(i *federation.Instance) http1.TransportOptions {
 }
 
 func (e *Edge) http2Transport(i *federation.Instance) http2.TransportOptions {
-	u := e.process.Upstream
+	u := e.bootstrap.Upstream
 	return http2.TransportOptions{
 		Address: i.Address, Engine: e.data.engine2, MaxStreamsPerConn: streamsPerConn,
 		ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,

@@ -28,15 +28,15 @@ func (e *Edge) edgeChanged(edge federation.Edge, gone bool) {
 		e.catalog.PutEdge(edge)
 	}
 	if gone || edge.Status == federation.EdgeUnknown {
-		e.gossip.SetJoinAddresses(e.peers.addresses())
+		e.gossip.SetJoinAddresses(e.members.addresses())
 	}
 }
 
 // heardEdge takes news of another edge from gossip. When it was the last live
 // one of its zone, requests that wait there are moved on.
 func (e *Edge) heardEdge(edge federation.Edge) {
-	if news, lasted := e.peers.hear(edge); news {
-		e.gateway.SetZoneDead(edge.Zone, e.peers.zoneLost(edge.Zone))
+	if news, lasted := e.members.hear(edge); news {
+		e.gateway.SetZoneDead(edge.Zone, e.members.zoneLost(edge.Zone))
 		e.edgeEvent(edge, lasted)
 	}
 	if e.failover != nil {
@@ -68,7 +68,7 @@ var errNobodyFresh = errors.New("no living edge is answered by etcd")
 
 // relayHeartbeat gives a heartbeat to the nearest edge that etcd answers.
 func (e *Edge) relayHeartbeat(ctx context.Context, key federation.Key) error {
-	id := e.peers.nearestFresh(&e.self)
+	id := e.members.nearestFresh(&e.self)
 	switch {
 	case id != "":
 		return e.gossip.RelayHeartbeat(ctx, id, key)
@@ -82,7 +82,7 @@ func (e *Edge) relayHeartbeat(ctx context.Context, key federation.Key) error {
 // not stopped.
 func (e *Edge) isIsolated() bool {
 	isolated := false
-	for _, other := range e.peers.all() {
+	for _, other := range e.members.all() {
 		switch {
 		case other.ID == e.self.ID, other.Status == federation.EdgeLeft:
 		case other.Status == federation.EdgeAlive, other.Status == federation.EdgeSuspect:
@@ -131,16 +131,16 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 		case <-whole:
 			whole = nil
 			take()
-			close(e.viewed)
+			close(e.hasView)
 		case <-e.announceNow:
 			e.announce(e.catalog.Snapshot())
 		case now := <-ticker.C:
 			e.catalog.Expire(now)
 			status := e.registry.Status()
-			e.peers.setAnswered(status.Synced && status.StaleSince.IsZero())
-			e.peers.expire()
+			e.members.setAnswered(status.Synced && status.StaleSince.IsZero())
+			e.members.expire()
 			e.addresses.update()
-			e.gossip.SetJoinAddresses(e.peers.addresses())
+			e.gossip.SetJoinAddresses(e.members.addresses())
 			e.gateway.Refresh(now)
 			e.logLimit.flush(now)
 			e.announce(e.catalog.Snapshot())
@@ -168,5 +168,5 @@ func (e *Edge) announce(snap *federation.Snapshot) {
 	self.Revision, self.Clock, self.Digest = state.Revision, state.Clock, state.Digest
 	self.Config, self.Lag, self.DNSWeight, self.EntryState = state.Config, federation.Duration(state.Lag), state.DNSWeight, state.EntryState
 	self.ConsulStale = state.ConsulStale
-	e.peers.hear(self)
+	e.members.hear(self)
 }

@@ -61,7 +61,7 @@ func newOneZone(t *testing.T) (*oneZone, *api.Client) {
 	p.Etcd.Endpoints = []string{etcd}
 	p.Shutdown.Delay = 0 // it has no clients that need to go elsewhere first
 	var log bytes.Buffer
-	e, err := edge.New(t.Context(), edge.Options{Process: p, Version: "test", Output: &log})
+	e, err := edge.New(t.Context(), edge.Options{Bootstrap: p, Version: "test", Output: &log})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ Everything that is wrong with FILE is printed, one problem a line.`,
 			if err != nil {
 				return err
 			}
-			options := edge.Options{Process: settings, Version: version, Output: cmd.OutOrStdout(), Reload: hangups, OnPhase: reportPhase}
+			options := edge.Options{Bootstrap: settings, Version: version, Output: cmd.OutOrStdout(), Reload: hangups, OnPhase: reportPhase}
 			if clock != "" {
 				options.Now = edge.OffsetClock(clock)
 			}

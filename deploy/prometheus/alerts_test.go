@@ -103,7 +103,7 @@ shutdown: { delay: 0s }
 	if err != nil {
 		t.Fatal(err)
 	}
-	e, err := edge.New(context.Background(), edge.Options{Process: process, Output: t.Output()})
+	e, err := edge.New(context.Background(), edge.Options{Bootstrap: process, Output: t.Output()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/grayfed/grayfed/edge/listen"
 )
 
-// data is where clients connect: the listeners, and the codecs that they share.
-type data struct {
+// dataListeners is where clients connect: the listeners, and the codecs that they share.
+type dataListeners struct {
 	engine1   *http1.Engine
 	engine2   *http2.Engine
 	codec1    *http1.Server
@@ -34,13 +34,13 @@ type data struct {
 func (e *Edge) openData(ctx context.Context, reg prometheus.Registerer) error {
 	d := &e.data
 	var err error
-	if d.codec1, err = e.newHTTP1(pinged{e.gateway, e.notReady}); err != nil {
+	if d.codec1, err = e.newHTTP1(pingHandler{e.gateway, e.notReady}); err != nil {
 		return err
 	}
-	if d.codec2, err = e.newHTTP2(pinged{e.gateway, e.notReady}); err != nil {
+	if d.codec2, err = e.newHTTP2(pingHandler{e.gateway, e.notReady}); err != nil {
 		return err
 	}
-	for _, l := range e.process.DataListeners() {
+	for _, l := range e.bootstrap.DataListeners() {
 		if err := e.openListener(ctx, l, reg); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
@@ -52,7 +52,7 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener, reg promethe
 	d := &e.data
 	opts := listen.Options{
 		Name: l.Name, Address: l.Address, MaxConnections: l.MaxConnections,
-		HTTP1: d.codec1, ProxyFrom: l.ProxyFrom, HeadTimeout: e.process.Listen.Timeouts.ReadHeader,
+		HTTP1: d.codec1, ProxyFrom: l.ProxyFrom, HeadTimeout: e.bootstrap.Listen.Timeouts.ReadHeader,
 		Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
 	}
 	protocols := []string{"http/1.1"}
@@ -101,7 +101,7 @@ func certsOptions(l config.Listener, protocols []string, reg prometheus.Register
 }
 
 func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
-	l := e.process.Listen
+	l := e.bootstrap.Listen
 	server, err := http1.NewServer(http1.Options{
 		Handler:      handler,
 		Engine:       e.data.engine1,
@@ -120,7 +120,7 @@ func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
 }
 
 func (e *Edge) newHTTP2(handler exchange.Handler) (*http2.Server, error) {
-	l := e.process.Listen
+	l := e.bootstrap.Listen
 	server, err := http2.NewServer(http2.Options{
 		Handler:      handler,
 		Engine:       e.data.engine2,
@@ -139,10 +139,10 @@ func (e *Edge) newHTTP2(handler exchange.Handler) (*http2.Server, error) {
 }
 
 // mainListener is the one that other edges are told of.
-func (d *data) mainListener() *listen.Listener { return d.listeners[0] }
+func (d *dataListeners) mainListener() *listen.Listener { return d.listeners[0] }
 
 // refused returns the number of connections that found no room at a listener.
-func (d *data) refused() uint64 {
+func (d *dataListeners) refused() uint64 {
 	refused := uint64(0)
 	for _, l := range d.listeners {
 		refused += l.Stats().Rejected
@@ -150,21 +150,21 @@ func (d *data) refused() uint64 {
 	return refused
 }
 
-// viewWithin is how long an edge that starts lets clients wait for its first
+// viewTimeout is how long an edge that starts lets clients wait for its first
 // view of the federation. One kept from before is used after a second without
 // etcd.
-const viewWithin = 5 * time.Second
+const viewTimeout = 5 * time.Second
 
 // awaitView waits until requests can be decided on; false: ctx ended before.
 // An edge that has never seen the federation does not wait for ever: what its
 // routes say of upstreams by URL it can serve.
 func (e *Edge) awaitView(ctx context.Context) bool {
-	limit := time.NewTimer(viewWithin)
+	limit := time.NewTimer(viewTimeout)
 	defer limit.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-e.viewed:
+	case <-e.hasView:
 	case <-limit.C:
 		e.log.Warn("edge takes requests without a view of the federation", "edge", e.self.ID, "reason", e.notReady())
 	}
@@ -177,8 +177,8 @@ func (e *Edge) awaitView(ctx context.Context) bool {
 // answered that no instance is known, the request would be lost.
 func (e *Edge) serve(ctx context.Context) error {
 	listeners := e.data.listeners
-	if e.peering.listener != nil {
-		listeners = append(slices.Clip(listeners), e.peering.listener)
+	if e.peer.listener != nil {
+		listeners = append(slices.Clip(listeners), e.peer.listener)
 	}
 	ended := make(chan error, len(listeners))
 	waiting := 0

@@ -249,12 +249,12 @@ func TestConsulHoldsNothingUp(t *testing.T) {
 // tenth.
 func TestEdgesThatAreOutCountAlike(t *testing.T) {
 	p := failoverSettings(t, "az1", "http://127.0.0.1:1")
-	e, err := New(t.Context(), Options{Process: p, Output: io.Discard})
+	e, err := New(t.Context(), Options{Bootstrap: p, Output: io.Discard})
 	if err != nil {
 		t.Fatal(err)
 	}
 	other := sightedEdge("az2-edge", 0)
-	e.peers.hear(other)
+	e.members.hear(other)
 	e.failover.observe()
 	for _, c := range []struct {
 		decision failover.Decision
@@ -280,11 +280,11 @@ func TestEdgesThatAreOutCountAlike(t *testing.T) {
 // TestStartingEdgeSendsNobodyToItself: while it has no view of the federation, others may serve.
 // Later it is the last resort.
 func TestStartingEdgeSendsNobodyToItself(t *testing.T) {
-	e, err := New(t.Context(), Options{Process: failoverSettings(t, "az1", "http://127.0.0.1:1"), Output: io.Discard})
+	e, err := New(t.Context(), Options{Bootstrap: failoverSettings(t, "az1", "http://127.0.0.1:1"), Output: io.Discard})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for ago, want := range map[time.Duration]int{0: 0, viewWithin: 1} {
+	for ago, want := range map[time.Duration]int{0: 0, viewTimeout: 1} {
 		e.failover.started = time.Now().Add(-ago)
 		e.failover.answer(e.failover.picture())
 		if got := e.failover.picture().shares; len(got) != want {
@@ -308,7 +308,7 @@ func TestWhereConsulChecks(t *testing.T) {
 		p := failoverSettings(t, "az1", "http://127.0.0.1:1")
 		p.Consul = &config.Consul{Address: "http://127.0.0.1:1", Service: "grayfed-gateway", CheckURL: c.url}
 		p.Admin.HealthAddress = c.health
-		e, err := New(t.Context(), Options{Process: p, Output: io.Discard})
+		e, err := New(t.Context(), Options{Bootstrap: p, Output: io.Discard})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,9 +36,9 @@ const (
 	peerPingTimeout = time.Second
 )
 
-// peering is the way between this edge and others: nil parts where the settings
+// peerListener is the way between this edge and others: nil parts where the settings
 // have none.
-type peering struct {
+type peerListener struct {
 	tls      *certs.Client
 	store    *certs.Store
 	codec    *http2.Server
@@ -47,12 +47,12 @@ type peering struct {
 
 // newPeerTLS reads what other edges are verified with, and what they are shown.
 func (e *Edge) newPeerTLS(reg prometheus.Registerer) error {
-	t := e.process.Peer.TLS
-	if e.process.Peer.Address == "" {
+	t := e.bootstrap.Peer.TLS
+	if e.bootstrap.Peer.Address == "" {
 		return nil
 	}
 	var err error
-	e.peering.tls, err = certs.NewClient(certs.ClientOptions{
+	e.peer.tls, err = certs.NewClient(certs.ClientOptions{
 		Name: "peers", CAFile: t.CAFile, Pair: certs.Pair{CertFile: t.CertFile, KeyFile: t.KeyFile},
 		Registerer: reg, Log: e.log, Now: e.now,
 	})
@@ -62,12 +62,12 @@ func (e *Edge) newPeerTLS(reg prometheus.Registerer) error {
 // openPeers binds the listener for other edges. Nobody gets past its handshake
 // without a certificate of an edge.
 func (e *Edge) openPeers(ctx context.Context, reg prometheus.Registerer) error {
-	p := e.process.Peer
+	p := e.bootstrap.Peer
 	if p.Address == "" {
 		return nil
 	}
 	var err error
-	e.peering.store, err = certs.New(certs.Options{
+	e.peer.store, err = certs.New(certs.Options{
 		Name: "peer", Pairs: []certs.Pair{{CertFile: p.TLS.CertFile, KeyFile: p.TLS.KeyFile}},
 		ClientCAFile: p.TLS.CAFile, ClientAuth: certs.ClientAuthRequire, Protocols: []string{"h2"},
 		Registerer: reg, Log: e.log, Now: e.now,
@@ -75,26 +75,26 @@ func (e *Edge) openPeers(ctx context.Context, reg prometheus.Registerer) error {
 	if err != nil {
 		return err
 	}
-	if e.peering.codec, err = http2.NewServer(e.peerCodec()); err != nil {
+	if e.peer.codec, err = http2.NewServer(e.peerCodec()); err != nil {
 		return fmt.Errorf("http/2 codec for other edges: %w", err)
 	}
 	places := listen.NewSlots(peerConnections, true)
-	e.peering.listener, err = listen.Open(ctx, listen.Options{
+	e.peer.listener, err = listen.Open(ctx, listen.Options{
 		Name: "peer", Address: p.Address, MaxConnections: 2 * peerConnections, Gate: places,
-		HTTP1: noHTTP1{}, HTTP2: certified{e.peering.codec, places}, TLS: e.peering.store.Config(),
-		HeadTimeout: e.process.Listen.Timeouts.ReadHeader, Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
+		HTTP1: noHTTP1{}, HTTP2: certified{e.peer.codec, places}, TLS: e.peer.store.Config(),
+		HeadTimeout: e.bootstrap.Listen.Timeouts.ReadHeader, Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
 	})
 	if err != nil {
 		return fmt.Errorf("listener for other edges: %w", err)
 	}
-	e.opened.push("listener for other edges", e.peering.listener.Close)
-	e.self.Peer = peerAddress(p, e.peering.listener.Address())
+	e.opened.push("listener for other edges", e.peer.listener.Close)
+	e.self.Peer = peerAddress(p, e.peer.listener.Address())
 	return nil
 }
 
 // peerCodec takes whatever another edge has taken, with what it adds.
 func (e *Edge) peerCodec() http2.Options {
-	t := e.process.Listen.Timeouts
+	t := e.bootstrap.Listen.Timeouts
 	return http2.Options{
 		Handler: e.gateway.PeerHandler(), Engine: e.data.engine2, Gateway: true,
 		HeadTimeout: t.ReadHeader, BodyTimeout: t.Body + peerPatience, WriteTimeout: t.Write + peerPatience, IdleTimeout: t.Idle,
@@ -142,7 +142,9 @@ func (noHTTP1) ServeConn(conn net.Conn, _ exchange.Conn) {
 
 // throughPeers reports whether endpoints of a zone are reached through its
 // edges.
-func (e *Edge) throughPeers(zone string) bool { return e.process.ReachOf(zone) == config.ReachGateway }
+func (e *Edge) throughPeers(zone string) bool {
+	return e.bootstrap.ReachOf(zone) == config.ReachGateway
+}
 
 // newPeer carries requests to another edge, whatever endpoints they are for.
 func (e *Edge) newPeer(other *federation.Edge) (gateway.Upstream, error) {
@@ -150,9 +152,9 @@ func (e *Edge) newPeer(other *federation.Edge) (gateway.Upstream, error) {
 	if err != nil {
 		return nil, fmt.Errorf("edge %s: address %s: %w", other.ID, federation.Quote(other.Peer), err)
 	}
-	u := e.process.Upstream
+	u := e.bootstrap.Upstream
 	return http2.NewTransport(http2.TransportOptions{
-		Address: other.Peer, Engine: e.data.engine2, TLS: e.peering.tls.Config(host, "h2"), HoldBodies: true,
+		Address: other.Peer, Engine: e.data.engine2, TLS: e.peer.tls.Config(host, "h2"), HoldBodies: true,
 		ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
 		PingInterval: peerPing, PingTimeout: peerPingTimeout,
 		StreamWindow: peerStreamWindow, MaxHeadBytes: 64 << 10, MaxFields: 256,
