@@ -7,19 +7,16 @@ import (
 	"strings"
 )
 
-// names finds a certificate by the name that a client asks for. It is
-// immutable.
+// names is an immutable index of certificates by server name (SNI).
 type names struct {
-	// byName is by DNS name in lower case, exact or "*.example.com". Of one
-	// name those with an elliptic curve come first: they cost the server a
-	// fraction of an RSA signature.
+	// byName has DNS names in lower case, exact or "*.example.com". Elliptic-curve certificates
+	// come first: their signatures cost the server a fraction of RSA's.
 	byName map[string][]*tls.Certificate
 	// fallback is for clients that send no name or an unknown one.
 	fallback []*tls.Certificate
 }
 
-// newNames indexes certificates; the first one, and those for the same name
-// with another kind of key, are the default.
+// newNames indexes certificates. The first one and others for its name are the fallback.
 func newNames(certificates []*tls.Certificate) *names {
 	n := &names{byName: make(map[string][]*tls.Certificate)}
 	for _, certificate := range certificates {
@@ -45,8 +42,8 @@ func keyRank(c *tls.Certificate) int {
 	return 0
 }
 
-// pick returns the certificate for a client: for its very name, else for the
-// wildcard above it, else the default.
+// pick returns the certificate for the exact server name, else for its wildcard, else the
+// fallback.
 func (n *names) pick(hello *tls.ClientHelloInfo) *tls.Certificate {
 	name := strings.ToLower(strings.TrimSuffix(hello.ServerName, "."))
 	list := n.byName[name]
@@ -57,8 +54,7 @@ func (n *names) pick(hello *tls.ClientHelloInfo) *tls.Certificate {
 		list = n.fallback
 	}
 	if len(list) > 1 {
-		// The name has been judged; what counts now is which keys the client
-		// can verify.
+		// The name is already matched. Only check which key types the client supports.
 		nameless := *hello
 		nameless.ServerName = ""
 		for _, certificate := range list {
@@ -67,5 +63,5 @@ func (n *names) pick(hello *tls.ClientHelloInfo) *tls.Certificate {
 			}
 		}
 	}
-	return list[0] // if the client cannot verify it, the handshake says so
+	return list[0] // the handshake fails if the client cannot verify it
 }

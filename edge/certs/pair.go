@@ -5,13 +5,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 	"time"
 )
 
-// Pair names the PEM files of a certificate, with its chain behind it, and of
-// its key.
+// Pair names the PEM files of a certificate, followed by its chain, and of its key.
 type Pair struct {
 	CertFile string
 	KeyFile  string
@@ -20,14 +18,11 @@ type Pair struct {
 // pair is a certificate that is kept up to date.
 type pair struct {
 	source[*tls.Certificate]
-	// notAfter is the certificate's, in Unix seconds.
-	notAfter atomic.Int64
-	// rejected is the failure of the last look, for those who ask meanwhile.
-	rejected atomic.Pointer[string]
-	now      func() time.Time
+	status atomic.Pointer[Status] // as of the last poll
+	now    func() time.Time
 }
 
-// newPair is judged by the clock now; nil: time.Now.
+// newPair returns a pair whose validity is checked against now, which defaults to time.Now.
 func newPair(files Pair, now func() time.Time) *pair {
 	if now == nil {
 		now = time.Now
@@ -42,23 +37,21 @@ func newPair(files Pair, now func() time.Time) *pair {
 			return &certificate, nil
 		},
 	}}
-	p.refuse = p.worse
+	p.check = p.checkReplacement
 	return p
 }
 
-// worse says why next is of less use than value: nobody connects by a
-// certificate out of its time. Where both are out of it, the one that lasts
-// longer is better: those whose clocks differ may yet take it.
-func (p *pair) worse(next, value *tls.Certificate) error {
-	doubt := p.doubt(next)
-	if doubt == nil || p.doubt(value) != nil && !next.Leaf.NotAfter.Before(value.Leaf.NotAfter) {
+// checkReplacement returns an error if next must not replace current, because next is not valid
+// now. If neither is valid, the one that expires later wins: peers whose clocks differ may accept it.
+func (p *pair) checkReplacement(next, current *tls.Certificate) error {
+	if current == nil || p.checkValidity(current) != nil && !next.Leaf.NotAfter.Before(current.Leaf.NotAfter) {
 		return nil
 	}
-	return doubt
+	return p.checkValidity(next)
 }
 
-// doubt is why a certificate is not valid now.
-func (p *pair) doubt(c *tls.Certificate) error {
+// checkValidity returns an error if a certificate has expired or is not valid yet.
+func (p *pair) checkValidity(c *tls.Certificate) error {
 	switch now := p.now(); {
 	case now.Before(c.Leaf.NotBefore):
 		return fmt.Errorf("certificate %s is not valid before %s", p.files[0], c.Leaf.NotBefore.Format(time.RFC3339))
@@ -68,17 +61,7 @@ func (p *pair) doubt(c *tls.Certificate) error {
 	return nil
 }
 
-// warn says that what has been put in force is not valid: there is no better.
-func (p *pair) warn(log *slog.Logger, name string) {
-	if err := p.doubt(p.value); err != nil {
-		log.Warn("a certificate in use is not valid now", "name", name, "error", err)
-	}
-}
-
-// taken notes what the certificate that is in use says of itself.
-func (p *pair) taken() { p.notAfter.Store(p.value.Leaf.NotAfter.Unix()) }
-
-// newAuthorities is a CA file that is kept up to date.
+// newAuthorities returns the source for a CA file.
 func newAuthorities(file string) *source[*x509.CertPool] {
 	return &source[*x509.CertPool]{
 		files: []string{file},

@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -12,41 +11,34 @@ import (
 )
 
 const (
-	// DefaultInterval is how often files are looked at.
-	DefaultInterval = time.Second
-	// maxFileSize bounds what is read of one file: a bundle of all public
-	// roots is a quarter of it.
+	// maxFileSize limits one file, in bytes. A bundle of all public roots takes a quarter of it.
 	maxFileSize = 1 << 20
-	// racyWindow is how young a file must be for its content to be compared
-	// though its time and size are the same: two writes may fall within the
-	// file system's clock tick.
+	// racyWindow is the age up to which a file is read even if its time and size are unchanged:
+	// two writes may fall within one tick of the file system's clock.
 	racyWindow = 2 * time.Second
 )
 
-// source is a value that is read from one or more files together, and what it
-// takes to notice that they have changed. It is used by one goroutine at a
-// time.
+// source is a value that is parsed from files and follows them. It is not safe for concurrent use.
 type source[T any] struct {
 	files []string
 	parse func(contents [][]byte) (T, error)
-	// refuse says why next is not to take the place of value now; nil: it
-	// always may.
-	refuse func(next, value T) error
-	value  T  // in force
-	held   *T // read since then and refused so far; nil: none
+	// check, if set, returns an error if next must not replace value yet.
+	check     func(next, value T) error
+	value     T  // active
+	candidate *T // parsed, but rejected by check so far; may be nil
 
-	seen    []fileState // at the last reading
+	seen    []fileState // at the last read
 	readAt  time.Time
-	sum     [sha256.Size]byte // of what was read last
-	pending []fileState       // changed, but not settled yet
-	failure string            // of the last reading, empty after a good one
+	sum     [sha256.Size]byte // of the content that was read last
+	pending []fileState       // changed at the last poll, and not read yet
+	failure string            // why the current content is not active; "" if it is
 }
 
-// fileState is what tells a changed file, links followed.
+// fileState is the metadata that shows whether a file has changed. Links are followed.
 type fileState struct {
 	size, modified int64 // bytes, Unix nanoseconds
 	inode, device  uint64
-	failure        string // why it could not be looked at
+	failure        string // the error of stat
 }
 
 func stateOf(path string) fileState {
@@ -61,7 +53,7 @@ func stateOf(path string) fileState {
 	return state
 }
 
-func (s *source[T]) look() []fileState {
+func (s *source[T]) stat() []fileState {
 	states := make([]fileState, len(s.files))
 	for i, file := range s.files {
 		states[i] = stateOf(file)
@@ -69,30 +61,26 @@ func (s *source[T]) look() []fileState {
 	return states
 }
 
-// settled reports whether what was read last is what is there.
-func (s *source[T]) settled(found []fileState) bool {
+// unchanged reports whether the files are certain to have the content that was read last.
+func (s *source[T]) unchanged(found []fileState) bool {
 	young := func(f fileState) bool { return f.modified > s.readAt.Add(-racyWindow).UnixNano() }
 	return slices.Equal(found, s.seen) && !slices.ContainsFunc(found, young)
 }
 
-// first reads the files for the first time.
-func (s *source[T]) first(now time.Time) error {
-	refuse := s.refuse
-	s.refuse = nil // it is this or nothing
-	_, err := s.read(s.look(), now)
-	s.refuse = refuse
+// load reads the files for the first time.
+func (s *source[T]) load(now time.Time) error {
+	_, err := s.read(s.stat(), now)
 	return err
 }
 
-// poll looks once. changed: value is new. An error is why what is there now
-// cannot be used, told once; value stays as it was. Files that have changed
-// must be the same at two looks before they are read: a certificate is
-// replaced before its key, or the other way round.
+// poll checks the files and reports whether value has changed. If the files cannot be used, it
+// keeps value and returns the error once. Changed files are read when two consecutive polls find
+// them the same, because a certificate and its key are replaced one after the other.
 func (s *source[T]) poll(now time.Time) (changed bool, err error) {
-	found := s.look()
-	if s.settled(found) {
+	found := s.stat()
+	if s.unchanged(found) {
 		s.pending = nil
-		return s.consider()
+		return s.promote()
 	}
 	if !slices.Equal(found, s.seen) && !slices.Equal(found, s.pending) {
 		s.pending = found
@@ -106,9 +94,9 @@ func (s *source[T]) read(found []fileState, now time.Time) (changed bool, err er
 	s.seen, s.readAt = found, now
 	contents, sum, err := readFiles(s.files)
 	if err == nil && sum == s.sum {
-		return s.consider()
+		return s.promote()
 	}
-	s.sum, s.held = sum, nil
+	s.sum, s.candidate = sum, nil
 	var value T
 	if err == nil {
 		value, err = s.parse(contents)
@@ -116,26 +104,25 @@ func (s *source[T]) read(found []fileState, now time.Time) (changed bool, err er
 	if err != nil {
 		return false, s.fail(err)
 	}
-	s.held = &value
-	return s.consider()
+	s.candidate = &value
+	return s.promote()
 }
 
-// consider puts in force what was read last, unless that is refused: what is
-// refused now may be taken later, as time goes by.
-func (s *source[T]) consider() (changed bool, err error) {
-	if s.held == nil {
+// promote activates the candidate, unless check rejects it. A later call may accept it.
+func (s *source[T]) promote() (changed bool, err error) {
+	if s.candidate == nil {
 		return false, nil
 	}
-	if s.refuse != nil {
-		if err := s.refuse(*s.held, s.value); err != nil {
+	if s.check != nil {
+		if err := s.check(*s.candidate, s.value); err != nil {
 			return false, s.fail(err)
 		}
 	}
-	s.value, s.held, s.failure = *s.held, nil, ""
+	s.value, s.candidate, s.failure = *s.candidate, nil, ""
 	return true, nil
 }
 
-// fail returns err unless it has been told.
+// fail records err, and returns it unless it is the same as the previous one.
 func (s *source[T]) fail(err error) error {
 	text := err.Error()
 	if text == s.failure {
@@ -145,7 +132,7 @@ func (s *source[T]) fail(err error) error {
 	return err
 }
 
-// readFiles reads the files; the sum of none is that of a failure.
+// readFiles returns the contents of the files and a hash of them, which is zero after an error.
 func readFiles(files []string) (contents [][]byte, sum [sha256.Size]byte, err error) {
 	hash := sha256.New()
 	for _, file := range files {
@@ -174,25 +161,4 @@ func readFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is larger than %d bytes", path, maxFileSize)
 	}
 	return data, nil
-}
-
-// twice looks two times, since a change is read once it is the same at two looks.
-func twice(poll func(now time.Time)) {
-	for range 2 {
-		poll(time.Now())
-	}
-}
-
-// every calls f once an interval until ctx ends.
-func every(ctx context.Context, interval time.Duration, f func(now time.Time)) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case now := <-ticker.C:
-			f(now)
-		}
-	}
 }

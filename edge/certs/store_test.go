@@ -300,7 +300,7 @@ func TestChangeWithinTheClockTick(t *testing.T) {
 	}
 	put(string(a.pem))
 	s := newAuthorities(path)
-	if err := s.first(time.Now()); err != nil {
+	if err := s.load(time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	put(strings.Replace(string(a.pem), "BEGIN", "begin", 1))
