@@ -49,7 +49,7 @@ var mayImport = map[string][]string{
 	"edge/api":              {"federation"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
-	"edge/admin":          {"edge/api", "edge/exchange", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
+	"edge/admin":          {"edge/api", "edge/certs", "edge/exchange", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
 	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "github.com/hashicorp/consul/api"},

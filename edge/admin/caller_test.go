@@ -376,7 +376,13 @@ func TestTLS(t *testing.T) {
 
 func TestCertificateIsReadAgain(t *testing.T) {
 	s := newSecured(t)
-	subject := func() string { return s.certificate.current.Load().Leaf.Subject.CommonName }
+	subject := func() string {
+		certificate, err := s.certificate.Config().GetCertificate(&tls.ClientHelloInfo{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return certificate.Leaf.Subject.CommonName
+	}
 	if err := s.stop(); err != nil { // it would reload at the same time
 		t.Fatal(err)
 	}
@@ -390,15 +396,15 @@ func TestCertificateIsReadAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, s.keyFile, string(old))
-	if s.certificate.reload(); subject() != "first" {
+	if s.Reload(); subject() != "first" {
 		t.Errorf("halfway through a change it has %q", subject())
 	}
 	write(t, s.keyFile, string(fitting))
-	if s.certificate.reload(); subject() != "second" {
+	if s.Reload(); subject() != "second" {
 		t.Errorf("after the change it has %q", subject())
 	}
 	write(t, s.certFile, "no certificate")
-	if s.certificate.reload(); subject() != "second" {
+	if s.Reload(); subject() != "second" {
 		t.Errorf("a broken file took it away: %q", subject())
 	}
 }

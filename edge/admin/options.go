@@ -117,9 +117,6 @@ func (o *Options) validate() error {
 		o.Explainer == nil || o.Failover == nil || o.Events == nil || o.Ready == nil || o.Gatherer == nil || o.Log == nil {
 		bad("catalog, registry, status, documents, explainer, failover, events, ready, gatherer and log are required")
 	}
-	if (o.CertFile == "") != (o.KeyFile == "") {
-		bad("certificate and key go together")
-	}
 	address, err := listenAddress(o.Address)
 	switch {
 	case err != nil:

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/time/rate"
 
+	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/http1"
 )
 
@@ -27,8 +28,8 @@ type Server struct {
 	opts        Options
 	log         *slog.Logger
 	tokens      *tokens      // nil: none are asked for
-	certificate *certificate // nil: cleartext
-	reloading   sync.Mutex   // of tokens and certificate
+	certificate *certs.Store // nil: cleartext
+	reloading   sync.Mutex   // serializes reloads of tokens
 	metrics     *metrics
 	router      *mux.Router
 	endpoints   map[string]*endpoint // by the name of their route
@@ -64,8 +65,12 @@ func New(o Options) (*Server, error) {
 			return nil, err
 		}
 	}
-	if o.CertFile != "" {
-		if s.certificate, err = openCertificate(o.CertFile, o.KeyFile, o.Log); err != nil {
+	if o.CertFile != "" || o.KeyFile != "" {
+		s.certificate, err = certs.New(certs.Options{
+			Name: "admin.address", Pairs: []certs.Pair{{CertFile: o.CertFile, KeyFile: o.KeyFile}},
+			Protocols: []string{"http/1.1"}, Registerer: o.Registerer, Log: o.Log,
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -82,13 +87,7 @@ func New(o Options) (*Server, error) {
 func (s *Server) Open(ctx context.Context) error {
 	var config *tls.Config
 	if s.certificate != nil {
-		config = &tls.Config{
-			MinVersion: tls.VersionTLS12,
-			NextProtos: []string{"http/1.1"},
-			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-				return s.certificate.current.Load(), nil
-			},
-		}
+		config = s.certificate.Config()
 	}
 	api, err := s.open(ctx, "admin.address", s.opts.Address, config, s.serveAPI)
 	if err != nil {
@@ -142,7 +141,12 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var running sync.WaitGroup
-	running.Go(func() { s.watchFiles(ctx) })
+	if s.tokens != nil {
+		running.Go(func() { s.watchTokens(ctx) })
+	}
+	if s.certificate != nil {
+		running.Go(func() { _ = s.certificate.Run(ctx) }) // it returns nil
+	}
 	for _, l := range s.listeners() {
 		running.Go(func() { cancel(l.run()) })
 	}
@@ -180,35 +184,31 @@ func (s *Server) shutDown() error {
 	return errors.Join(errs...)
 }
 
-// fileInterval is how often certificate and tokens are looked at.
-const fileInterval = time.Second
-
-func (s *Server) watchFiles(ctx context.Context) {
-	if s.tokens == nil && s.certificate == nil {
-		return
-	}
-	ticker := time.NewTicker(fileInterval)
-	defer ticker.Stop()
-	for {
+func (s *Server) watchTokens(ctx context.Context) {
+	for ticks := time.Tick(time.Second); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
-			s.Reload()
+		case <-ticks:
+			s.reloadTokens()
 		}
 	}
 }
 
-// Reload looks at the certificate and the tokens at once, and takes what has changed. What goes on
-// with a token that is gone, such as a stream of events, ends.
-func (s *Server) Reload() {
+// reloadTokens also ends the requests of removed tokens, such as event streams.
+func (s *Server) reloadTokens() {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
+	s.tokens.reload()
+	s.api.places.CloseUnless(s.tokens.has) // every time: a request may have raced with the last reload
+}
+
+// Reload applies changes of the tokens and the certificate immediately.
+func (s *Server) Reload() {
 	if s.tokens != nil {
-		s.tokens.reload()
-		s.api.places.CloseUnless(s.tokens.has) // each time: a request may have been let in just before
+		s.reloadTokens()
 	}
 	if s.certificate != nil {
-		s.certificate.reload()
+		s.certificate.Reload()
 	}
 }
