@@ -2,10 +2,12 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"mime"
 	"net/http"
 	"reflect"
@@ -16,34 +18,33 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// readBody returns the body of a request, nil when it has none.
-func (s *Server) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	tooLarge := plainProblem(http.StatusRequestEntityTooLarge, fmt.Sprintf("allowed: a body of at most %d bytes", api.MaxBody))
-	if r.ContentLength > api.MaxBody {
-		return nil, tooLarge
-	}
+// readBody returns the JSON body of a request, which may be empty.
+func (s *Server) readBody(r *request) ([]byte, error) {
 	body, ok := r.Body.(*bodyReader)
 	if !ok {
 		return nil, nil
 	}
-	s.bodies.enter(body)
-	data, err := io.ReadAll(http.MaxBytesReader(w, body, api.MaxBody))
-	if stopped := s.bodies.leave(body); err != nil && stopped != nil {
-		return nil, stopped
+	tooLarge := plainProblem(http.StatusRequestEntityTooLarge, fmt.Sprintf("allowed: a body of at most %d bytes", api.MaxBody))
+	if r.ContentLength > api.MaxBody {
+		return nil, tooLarge
 	}
-	if err != nil {
-		if _, over := errors.AsType[*http.MaxBytesError](err); over {
-			return nil, tooLarge
-		}
-		return nil, badBody("it broke off: " + err.Error())
-	}
-	if len(data) == 0 {
+	s.bodies.add(body, 1, (*bodyReader).stop)
+	data, err := io.ReadAll(io.LimitReader(body, api.MaxBody+1))
+	switch evicted := !s.bodies.remove(body); {
+	case err != nil && evicted:
+		return nil, problem(http.StatusServiceUnavailable, api.ProblemUnavailable, "Request Body Too Slow", fmt.Sprintf(
+			"%d other requests were sending their bodies, and this one had taken the longest: try again", maxBodies))
+	case err != nil:
+		return nil, badBody("the body is incomplete: " + err.Error())
+	case len(data) > api.MaxBody:
+		return nil, tooLarge
+	case len(data) == 0:
 		return nil, nil
 	}
 	kind, parameters, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	charset := parameters["charset"]
 	if err != nil || kind != api.ContentTypeJSON || charset != "" && !strings.EqualFold(charset, "utf-8") || r.Header.Get("Content-Encoding") != "" {
-		w.Header().Set("Accept", api.ContentTypeJSON)
+		r.response.header.Set("Accept", api.ContentTypeJSON)
 		return nil, plainProblem(http.StatusUnsupportedMediaType, "found Content-Type "+federation.Quote(r.Header.Get("Content-Type"))+
 			" and Content-Encoding "+federation.Quote(r.Header.Get("Content-Encoding"))+", allowed application/json without encoding")
 	}
@@ -54,13 +55,14 @@ func badBody(detail string) *api.Problem {
 	return problem(http.StatusBadRequest, api.ProblemBody, "Invalid Body", detail)
 }
 
-// decodeStrict reads one JSON object into the struct that into points to:
-// members have the names of its json tags in that very spelling, once each, and
-// values of the field's type. The fields are text, whole numbers (or pointers
-// to them), booleans, federation.Duration (or a pointer to it) and mappings of
-// text to text. It returns a [*api.Problem] when data is no object, and else
-// everything that is wrong with members.
+// decodeStrict decodes a JSON object into the struct that into points to. Members must be spelled
+// exactly like the json tags and appear once. Fields may be strings, ints, bools,
+// federation.Duration, pointers to these, or maps of strings. It returns all errors of members, or
+// a [*api.Problem] if data is not an object.
 func decodeStrict(data []byte, into any) (federation.FieldErrors, error) {
+	if len(data) == 0 {
+		return nil, badBody("found none, allowed a JSON object as the body")
+	}
 	if err := json.Unmarshal(data, new(json.RawMessage)); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			return nil, badBody(position(data, syntax.Offset) + ": " + syntax.Error())
@@ -70,14 +72,19 @@ func decodeStrict(data []byte, into any) (federation.FieldErrors, error) {
 	if first := bytes.TrimLeft(data, " \t\r\n"); first[0] != '{' {
 		return nil, badBody("found " + federation.Quote(string(first)) + ", allowed a JSON object")
 	}
-	fields := fieldsOf(reflect.ValueOf(into).Elem())
+	fields := make(map[string]reflect.Value)
+	for field, value := range reflect.ValueOf(into).Elem().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		fields[name] = value
+	}
 	var wrong federation.FieldErrors
-	eachMember(data, func(name string, value json.RawMessage, again bool) {
+	eachMember(data, func(name string, value json.RawMessage, duplicate bool) {
 		field, known := fields[name]
 		switch {
 		case !known:
-			wrong = append(wrong, federation.FieldError{Field: shorten(name), Found: "an unknown field", Allowed: allowedNames(fields)})
-		case again:
+			names := strings.Join(slices.Sorted(maps.Keys(fields)), ", ")
+			wrong = append(wrong, federation.FieldError{Field: shorten(name), Found: "an unknown field", Allowed: cmp.Or(names, "no field")})
+		case duplicate:
 			wrong = append(wrong, federation.FieldError{Field: name, Found: "the field again", Allowed: "each field once"})
 		default:
 			wrong = append(wrong, decodeField(name, value, field)...)
@@ -86,35 +93,14 @@ func decodeStrict(data []byte, into any) (federation.FieldErrors, error) {
 	return wrong, nil
 }
 
-// position is where the byte before offset is, for people.
+// position returns the line and column of the byte before offset.
 func position(data []byte, offset int64) string {
 	before := data[:max(0, min(int(offset), len(data))-1)]
 	return fmt.Sprintf("line %d, column %d", bytes.Count(before, []byte("\n"))+1, len(before)-bytes.LastIndexByte(before, '\n'))
 }
 
-func fieldsOf(target reflect.Value) map[string]reflect.Value {
-	fields := make(map[string]reflect.Value, target.NumField())
-	for n := range target.NumField() {
-		name, _, _ := strings.Cut(target.Type().Field(n).Tag.Get("json"), ",")
-		fields[name] = target.Field(n)
-	}
-	return fields
-}
-
-func allowedNames(fields map[string]reflect.Value) string {
-	if len(fields) == 0 {
-		return "no field"
-	}
-	names := make([]string, 0, len(fields))
-	for name := range fields {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return strings.Join(names, ", ")
-}
-
-// eachMember walks a valid object; again: a member of this name came before.
-func eachMember(object []byte, found func(name string, value json.RawMessage, again bool)) {
+// eachMember calls found for each member of a valid JSON object.
+func eachMember(object []byte, found func(name string, value json.RawMessage, duplicate bool)) {
 	decoder := json.NewDecoder(bytes.NewReader(object))
 	if _, err := decoder.Token(); err != nil {
 		return
@@ -125,7 +111,7 @@ func eachMember(object []byte, found func(name string, value json.RawMessage, ag
 		name, isName := token.(string)
 		var value json.RawMessage
 		if err != nil || !isName || decoder.Decode(&value) != nil {
-			return // it is valid
+			return // does not happen with valid JSON
 		}
 		found(name, value, seen[name])
 		seen[name] = true
@@ -146,10 +132,10 @@ func decodeField(name string, value json.RawMessage, field reflect.Value) federa
 func decodeMapping(field string, object json.RawMessage, into *map[string]string) federation.FieldErrors {
 	*into = make(map[string]string)
 	var wrong federation.FieldErrors
-	eachMember(object, func(name string, value json.RawMessage, again bool) {
+	eachMember(object, func(name string, value json.RawMessage, duplicate bool) {
 		var text string
 		switch {
-		case again:
+		case duplicate:
 			wrong = append(wrong, federation.FieldError{Field: field + "." + shorten(name), Found: "the name again", Allowed: "each name once"})
 		case string(value) == "null" || json.Unmarshal(value, &text) != nil:
 			wrong = append(wrong, federation.FieldError{Field: field + "." + shorten(name), Found: excerpt(value), Allowed: "text"})
@@ -179,7 +165,7 @@ func allowedValue(t reflect.Type) string {
 	}
 }
 
-// excerpt is JSON as it was found, shortened.
+// excerpt returns the beginning of a JSON value, for error messages.
 func excerpt(value json.RawMessage) string {
 	if len(value) > 64 {
 		return string(value[:64]) + "..."

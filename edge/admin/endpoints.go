@@ -1,42 +1,49 @@
 package admin
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/gorilla/mux"
 
-	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// endpoint is one thing that the API does.
+// endpoint is one operation of the API.
 type endpoint struct {
-	method    string // GET stands for HEAD too
+	method    string // GET includes HEAD
 	path      string
 	write     bool // needs the role write or register
-	health    bool // is on the health listener too
-	open      bool // needs no token on the other listener either
-	heartbeat bool // is one, or counts as one
-	serve     func(*Server, http.ResponseWriter, *call) error
+	health    bool // is also served by the health listener
+	public    bool // needs no token on the admin listener
+	heartbeat bool // counts as a heartbeat of the instance
+	serve     handlerFunc
 }
 
-// call is one request on its way to its endpoint.
-type call struct {
+// handlerFunc answers a request. The result is sent as JSON, unless it is nil or an exchange.Body.
+// The status is 200 unless the handler sets another. An error is sent as a problem document.
+type handlerFunc func(*Server, *request) (result any, err error)
+
+// request is a request to the API, and its response.
+type request struct {
 	*http.Request
-	caller
-	vars map[string]string // of the path
-	// stream is set by an endpoint whose response has no end yet.
-	stream exchange.Body
+	response response
+	vars     map[string]string // from the path
+	endpoint *endpoint         // nil if there is none, or authentication failed
+	token    token
+	actor    string // the caller's address and token, recorded as the author of changes
+	// claimSlot assigns the connection to a token, and reports whether it may stay open.
+	claimSlot func(owner string) bool
 }
 
-// key is the instance that the path names.
-func (c *call) key() federation.Key {
-	return federation.Key{Service: c.vars["service"], ID: c.vars["id"]}
+// key returns the instance that the path names.
+func (r *request) key() federation.Key {
+	return federation.Key{Service: r.vars["service"], ID: r.vars["id"]}
 }
 
-// allEndpoints is the API. openapi.json describes the same.
+// allEndpoints returns the operations that openapi.json describes.
 func allEndpoints() []endpoint {
 	const instance = "/v1/services/{service}/instances/{id}"
 	return []endpoint{
@@ -55,7 +62,8 @@ func allEndpoints() []endpoint {
 		{method: http.MethodPost, path: "/v1/explain", serve: (*Server).postExplain},
 		{method: http.MethodGet, path: "/v1/events", serve: (*Server).getEvents},
 		{method: http.MethodGet, path: "/v1/failover", serve: (*Server).getFailover},
-		{method: http.MethodGet, path: "/v1/failover/check", health: true, open: true, serve: (*Server).getFailoverCheck},
+		// For Consul agents and load balancers. The edge itself reports to Consul whether it is in service.
+		{method: http.MethodGet, path: "/v1/failover/check", health: true, public: true, serve: (*Server).getReadyz},
 		{method: http.MethodGet, path: "/metrics", serve: (*Server).getMetrics},
 		{method: http.MethodGet, path: "/healthz", health: true, serve: (*Server).getHealthz},
 		{method: http.MethodGet, path: "/readyz", health: true, serve: (*Server).getReadyz},
@@ -63,79 +71,38 @@ func allEndpoints() []endpoint {
 	}
 }
 
-// newRouter has one named route for each endpoint.
-func newRouter() (*mux.Router, map[string]*endpoint) {
+// newRouter returns a router whose routes are named by their path, and the endpoints by path and method.
+func newRouter() (*mux.Router, map[string]map[string]*endpoint) {
 	router := mux.NewRouter().SkipClean(true)
-	byName := make(map[string]*endpoint)
+	endpoints := make(map[string]map[string]*endpoint)
 	for _, e := range allEndpoints() {
-		name := e.method + " " + e.path
-		methods := []string{e.method}
+		if endpoints[e.path] == nil {
+			endpoints[e.path] = make(map[string]*endpoint)
+			router.Path(e.path).Name(e.path)
+		}
+		endpoints[e.path][e.method] = &e
 		if e.method == http.MethodGet {
-			methods = append(methods, http.MethodHead)
-		}
-		router.Path(e.path).Methods(methods...).Name(name)
-		byName[name] = &e
-	}
-	return router, byName
-}
-
-// find returns the endpoint of a request, or the problem 404 or 405.
-func (s *Server) find(w http.ResponseWriter, r *http.Request) (*endpoint, map[string]string, error) {
-	var match mux.RouteMatch
-	if s.router.Match(r, &match) && match.MatchErr == nil {
-		return s.endpoints[match.Route.GetName()], match.Vars, nil
-	}
-	if allowed := s.allowedMethods(r); len(allowed) > 0 {
-		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		return nil, nil, plainProblem(http.StatusMethodNotAllowed, "allowed: "+strings.Join(allowed, ", "))
-	}
-	return nil, nil, plainProblem(http.StatusNotFound, "GET /openapi.json says what there is")
-}
-
-// openEndpoint returns the endpoint of a request that needs no token, else nil.
-func (s *Server) openEndpoint(r *http.Request) (*endpoint, map[string]string) {
-	var match mux.RouteMatch
-	if s.router.Match(r, &match) && match.MatchErr == nil {
-		if e := s.endpoints[match.Route.GetName()]; e.open {
-			return e, match.Vars
+			endpoints[e.path][http.MethodHead] = &e
 		}
 	}
-	return nil, nil
+	return router, endpoints
 }
 
-// noteRefused tells the registry about a heartbeat that was answered with an error because of
-// who sent it or what it says. A registration may be invalid since the edge's settings changed, or
-// be one change too many.
-func (s *Server) noteRefused(r *http.Request, err error) {
-	if err == nil {
-		return
-	}
-	switch p, _ := problemOf(err); p.Status {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusBadRequest, http.StatusUnprocessableEntity,
-		http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusTooManyRequests:
-	default:
-		return
-	}
+// match sets r.vars. It returns the request's endpoint or nil, and all endpoints of its path by method.
+func (s *Server) match(r *request) (e *endpoint, allowed map[string]*endpoint) {
 	var match mux.RouteMatch
-	if s.router.Match(r, &match) && match.MatchErr == nil && s.endpoints[match.Route.GetName()].heartbeat {
-		s.opts.Registry().RejectedHeartbeat((&call{vars: match.Vars}).key())
+	if s.router.Match(r.Request, &match) {
+		r.vars, allowed = match.Vars, s.endpoints[match.Route.GetName()]
 	}
+	return allowed[r.Method], allowed
 }
 
-// allowedMethods are those that the path of a request has.
-func (s *Server) allowedMethods(r *http.Request) []string {
-	var allowed []string
-	for _, e := range s.endpoints {
-		other := *r
-		other.Method = e.method
-		var match mux.RouteMatch
-		if s.router.Match(&other, &match) && match.MatchErr == nil && !slices.Contains(allowed, e.method) {
-			allowed = append(allowed, e.method)
-		}
+// notFound returns 405 if the path allows other methods, else 404.
+func (r *request) notFound(allowed map[string]*endpoint) error {
+	if len(allowed) == 0 {
+		return plainProblem(http.StatusNotFound, "no such path; GET /openapi.json describes the API")
 	}
-	if slices.Contains(allowed, http.MethodGet) {
-		allowed = append(allowed, http.MethodHead)
-	}
-	slices.Sort(allowed)
-	return allowed
+	methods := strings.Join(slices.Sorted(maps.Keys(allowed)), ", ")
+	r.response.header.Set("Allow", methods)
+	return plainProblem(http.StatusMethodNotAllowed, "allowed: "+methods)
 }

@@ -17,17 +17,17 @@ import (
 
 func TestEventsRing(t *testing.T) {
 	e := newEvents(4)
-	if events, place, _ := e.after(0, 10); len(events) != 0 || place != 0 {
-		t.Errorf("of nothing: %v, %d", events, place)
+	if events, cursor, _ := e.after(0, 10); len(events) != 0 || cursor != 0 {
+		t.Errorf("of nothing: %v, %d", events, cursor)
 	}
-	_, _, news := e.after(0, 10)
+	_, _, published := e.after(0, 10)
 	for n := 1; n <= 3; n++ {
 		e.Publish(api.Event{Type: api.EventEdge, Detail: fmt.Sprint(n)})
 	}
 	select {
-	case <-news:
+	case <-published:
 	default:
-		t.Error("nobody was told the news")
+		t.Error("nobody was told the published")
 	}
 	details := func(events []api.Event) (text string) {
 		for _, event := range events {
@@ -44,7 +44,7 @@ func TestEventsRing(t *testing.T) {
 		from    uint64
 		most    int
 		want    string
-		place   uint64
+		cursor  uint64
 	}{
 		{0, 0, 10, "1 2 3 ", 3},
 		{0, 0, 2, "1 2 ", 2},
@@ -59,9 +59,9 @@ func TestEventsRing(t *testing.T) {
 		for range c.publish {
 			e.Publish(api.Event{Type: api.EventEdge, Detail: fmt.Sprint(e.last() + 1)})
 		}
-		events, place, _ := e.after(c.from, c.most)
-		if got := details(events); got != c.want || place != c.place {
-			t.Errorf("after %d, at most %d: %q, place %d; want %q, %d", c.from, c.most, got, place, c.want, c.place)
+		events, cursor, _ := e.after(c.from, c.most)
+		if got := details(events); got != c.want || cursor != c.cursor {
+			t.Errorf("after %d, at most %d: %q, cursor %d; want %q, %d", c.from, c.most, got, cursor, c.want, c.cursor)
 		}
 		// Going on after each event's id leads to the next one.
 		for n := range events {
@@ -100,12 +100,12 @@ func TestEventsAreStreamed(t *testing.T) {
 		ended <- err
 	}()
 	eventually(t, func() error {
-		if n := r.events.readers.Load(); n != 1 {
+		if n := r.events.subscribers.Load(); n != 1 {
 			return fmt.Errorf("%d readers", n)
 		}
 		return nil
 	})
-	// The reader's place is taken after it was counted: repeat until it hears.
+	// The reader's cursor is taken after it was counted: repeat until it hears.
 	var first api.Event
 	eventually(t, func() error {
 		r.events.Publish(api.Event{Type: api.EventInstanceAdopted, Service: "s", Instance: "i", Owner: "az2-edge", PreviousOwner: "az1-edge"})
@@ -132,7 +132,7 @@ func TestEventsAreStreamed(t *testing.T) {
 		break
 	}
 	eventually(t, func() error {
-		if n := r.events.readers.Load(); n != 0 {
+		if n := r.events.subscribers.Load(); n != 0 {
 			return fmt.Errorf("%d readers after the last has left", n)
 		}
 		return nil
@@ -237,7 +237,7 @@ func TestEventsOutliveTimeouts(t *testing.T) {
 
 func TestEventReadersAreBounded(t *testing.T) {
 	r := newRig(t, nil)
-	r.events.readers.Store(maxReaders)
+	r.events.subscribers.Store(maxSubscribers)
 	if p := r.send(http.MethodGet, "/v1/events", "").problem(t); p.Status != http.StatusServiceUnavailable || p.Type != api.ProblemSubscribers {
 		t.Errorf("one too many: %v", p)
 	}
@@ -246,7 +246,7 @@ func TestEventReadersAreBounded(t *testing.T) {
 			t.Errorf("the client says %v", err)
 		}
 	}
-	r.events.readers.Store(0)
+	r.events.subscribers.Store(0)
 }
 
 // TestSlowReaderHoldsUpNobody: it reads nothing while far more is published
@@ -294,7 +294,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 		streams[token] = conn
 	}
 	eventually(t, func() error {
-		if n := s.events.readers.Load(); n != 3 {
+		if n := s.events.subscribers.Load(); n != 3 {
 			return fmt.Errorf("%d streams are open", n)
 		}
 		return nil
@@ -306,7 +306,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 		}
 	}
 	eventually(t, func() error {
-		if n := s.events.readers.Load(); n != 1 {
+		if n := s.events.subscribers.Load(); n != 1 {
 			return fmt.Errorf("%d streams are open", n)
 		}
 		return nil

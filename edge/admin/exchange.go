@@ -3,58 +3,52 @@ package admin
 import (
 	"bytes"
 	"context"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/listen"
 )
 
-// handler gives the codec's requests to a function that is written for net/http.
-type handler struct {
-	serve  func(*recorder, *http.Request)
-	places *listen.Slots
-	unsent *unsent
-}
-
-var _ exchange.Handler = handler{}
+var _ exchange.Handler = (*listener)(nil)
 
 // Serve implements [exchange.Handler].
-func (h handler) Serve(x *exchange.Exchange) {
+func (l *listener) Serve(x *exchange.Exchange) {
 	ctx, cancel := context.WithCancel(context.Background())
 	x.State = cancel
 	if x.Await(interrupter(cancel)) != nil {
 		cancel()
 	}
-	r, err := newRequest(ctx, x)
+	converted, err := newHTTPRequest(ctx, x)
 	if err != nil {
 		x.Response.Status, x.Response.CloseConnection = http.StatusBadRequest, true
 		return
 	}
-	w := &recorder{header: make(http.Header), identify: func(owner string) bool { return h.places.Authenticate(x.Conn.ID, owner) }}
-	// An idle connection keeps the stack that its last request needed. Handlers need a
-	// large one, so they have a goroutine of their own.
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		h.serve(w, r)
-	}()
-	<-served
-	w.send(&x.Response)
-	for _, slow := range h.unsent.enter(x.Conn.ID, w.size()) {
-		h.places.Reset(slow)
+	r := &request{Request: converted, response: response{status: http.StatusOK, header: make(http.Header)}}
+	r.claimSlot = func(owner string) bool { return l.slots.Authenticate(x.Conn.ID, owner) }
+	// An idle connection keeps the stack that its last request needed. Handlers need a large one, so
+	// they run on a goroutine of their own.
+	var handler sync.WaitGroup
+	handler.Go(func() { l.respond(r) })
+	handler.Wait()
+	r.response.send(&x.Response)
+	if size := r.response.size(); size > smallResponse {
+		var evicted []uint64
+		l.unsent.add(x.Conn.ID, size, func(conn uint64) { evicted = append(evicted, conn) })
+		for _, conn := range evicted {
+			l.slots.Reset(conn)
+		}
 	}
 }
 
 // Done implements [exchange.Handler].
-func (h handler) Done(x *exchange.Exchange, _ error) {
-	h.places.SetIdle(x.Conn.ID)
-	h.unsent.leave(x.Conn.ID)
-	_ = x.Await(nil) // it fails only with something to wait for
+func (l *listener) Done(x *exchange.Exchange, _ error) {
+	l.slots.SetIdle(x.Conn.ID)
+	l.unsent.remove(x.Conn.ID)
+	_ = x.Await(nil) // it cannot fail with nil
 	if cancel, ok := x.State.(context.CancelFunc); ok {
 		cancel()
 	}
@@ -66,9 +60,8 @@ type interrupter context.CancelFunc
 // Interrupt implements [exchange.Interrupter].
 func (i interrupter) Interrupt() { i() }
 
-// newRequest copies all text: handlers keep parts of it, and the codec's buffers are used
-// again.
-func newRequest(ctx context.Context, x *exchange.Exchange) (*http.Request, error) {
+// newHTTPRequest copies all strings, because handlers keep them and the codec reuses its buffers.
+func newHTTPRequest(ctx context.Context, x *exchange.Exchange) (*http.Request, error) {
 	from := &x.Request
 	target := strings.Clone(from.Path)
 	if from.HasQuery {
@@ -92,10 +85,10 @@ func newRequest(ctx context.Context, x *exchange.Exchange) (*http.Request, error
 	return r.WithContext(ctx), nil
 }
 
-// bodyReader reads a body that is pulled.
+// bodyReader adapts an exchange.Body to [io.ReadCloser].
 type bodyReader struct {
 	body  exchange.Body
-	piece []byte // of it, not read yet
+	piece []byte // pulled from body, but not read yet
 }
 
 // Read implements [io.Reader].
@@ -113,42 +106,36 @@ func (r *bodyReader) Read(p []byte) (n int, err error) {
 // Close implements [io.Closer]. The codec ends the body.
 func (r *bodyReader) Close() error { return nil }
 
-var _ io.ReadCloser = (*bodyReader)(nil)
-
-// recorder is a response. It is complete before its first byte is sent, unless it is a
-// stream.
-type recorder struct {
-	header http.Header
-	status int // 0: nothing written
-	body   bytes.Buffer
-	stream exchange.Body // in place of body; nil: none
-	// identify notes who the client has shown to be, and reports whether its connection
-	// may stay open.
-	identify func(owner string) bool
-	keep     bool // the connection may stay open
-}
-
-var _ http.ResponseWriter = (*recorder)(nil)
-
-// Header implements [http.ResponseWriter].
-func (w *recorder) Header() http.Header { return w.header }
-
-// WriteHeader implements [http.ResponseWriter]. The first status counts.
-func (w *recorder) WriteHeader(status int) {
-	if w.status == 0 {
-		w.status = status
+// stop fails a blocked read and all later ones.
+func (r *bodyReader) stop() {
+	if body, ok := r.body.(exchange.Stopper); ok {
+		body.StopPulls(true)
 	}
 }
 
-// Write implements [http.ResponseWriter].
-func (w *recorder) Write(data []byte) (int, error) {
-	w.WriteHeader(http.StatusOK)
-	return w.body.Write(data)
+// response is buffered completely before it is sent, unless it has a stream.
+type response struct {
+	header    http.Header
+	status    int
+	body      bytes.Buffer
+	stream    exchange.Body // if set, it replaces body
+	keepAlive bool          // the connection may stay open
 }
 
-// size returns how many bytes of memory the response takes until the client has read it. Streams of
-// events are few.
-func (w *recorder) size() int {
+var _ http.ResponseWriter = (*response)(nil)
+
+// Header implements [http.ResponseWriter].
+func (w *response) Header() http.Header { return w.header }
+
+// WriteHeader implements [http.ResponseWriter].
+func (w *response) WriteHeader(status int) { w.status = status }
+
+// Write implements [http.ResponseWriter].
+func (w *response) Write(data []byte) (int, error) { return w.body.Write(data) }
+
+// size returns the bytes that the response holds until it is read. Event streams have their own
+// limit.
+func (w *response) size() int {
 	if _, ok := w.stream.(*instanceList); ok {
 		return listMemory
 	}
@@ -156,14 +143,14 @@ func (w *recorder) size() int {
 }
 
 // send gives the response to the codec.
-func (w *recorder) send(to *exchange.Response) {
+func (w *response) send(to *exchange.Response) {
 	to.Status = w.status
 	for _, name := range slices.Sorted(maps.Keys(w.header)) {
 		for _, value := range w.header[name] {
 			to.Header.Add(name, value)
 		}
 	}
-	to.CloseConnection = !w.keep
+	to.CloseConnection = !w.keepAlive
 	if w.stream != nil {
 		to.Body, to.ContentLength = w.stream, -1
 		return

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -12,47 +13,34 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Bounds of an explained request: those of a request that the edge would take.
+// Limits of an explained request, like those of a real one.
 const (
 	maxExplainHeaders = 100
 	maxExplainText    = 8 << 10
 )
 
-func (s *Server) postExplain(w http.ResponseWriter, c *call) error {
-	data, err := s.readBody(w, c.Request)
+func (s *Server) postExplain(r *request) (any, error) {
+	data, err := s.readBody(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if data == nil {
-		return badBody(`found none, allowed a request such as {"path": "/"}`)
-	}
-	var request api.ExplainRequest
-	wrong, err := decodeStrict(data, &request)
+	var query api.ExplainRequest
+	wrong, err := decodeStrict(data, &query)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if request.Method == "" {
-		request.Method = http.MethodGet
+	query.Method = cmp.Or(query.Method, http.MethodGet)
+	if wrong = addFieldErrors(wrong, validateExplain(&query)); len(wrong) > 0 {
+		return nil, invalidFields(wrong, "")
 	}
-	if wrong = append(wrong, remaining(wrong, validateExplain(&request))...); len(wrong) > 0 {
-		p := invalidFields(wrong)
-		p.Detail = ""
-		return p
-	}
-	answer := s.opts.Explainer.Explain(request)
-	if answer.Steps == nil {
-		answer.Steps = []api.Step{}
-	}
-	if answer.Next == nil {
-		answer.Next = []api.Candidate{}
-	}
-	s.replyJSON(w, http.StatusOK, answer)
-	return nil
+	answer := s.opts.Explainer.Explain(query)
+	answer.Steps, answer.Next = notNil(answer.Steps), notNil(answer.Next)
+	return answer, nil
 }
 
-// validateExplain refuses what no codec would hand on. What makes a release tag
-// well formed is for the explanation to say.
-func validateExplain(r *api.ExplainRequest) error {
+// validateExplain rejects requests that the codecs would reject. An invalid release tag is not an
+// error here: the explanation reports it.
+func validateExplain(r *api.ExplainRequest) federation.FieldErrors {
 	var wrong federation.FieldErrors
 	bad := func(field, found, allowed string) {
 		wrong = append(wrong, federation.FieldError{Field: field, Found: found, Allowed: allowed})
@@ -69,7 +57,7 @@ func validateExplain(r *api.ExplainRequest) error {
 		}
 	}
 	if !isFieldValue(r.Tag) {
-		bad("release_tag", federation.Quote(r.Tag), "what a header field can hold")
+		bad("release_tag", federation.Quote(r.Tag), "a header value without control characters")
 	}
 	if r.ClientIP != "" {
 		if ip, err := netip.ParseAddr(r.ClientIP); err != nil || ip.Zone() != "" {
@@ -85,48 +73,30 @@ func validateExplain(r *api.ExplainRequest) error {
 		value, lower := r.Headers[name], strings.ToLower(name)
 		switch {
 		case !isToken(name):
-			bad("headers", "name "+federation.Quote(name), "a header field's name")
+			bad("headers", "name "+federation.Quote(name), "a valid header name")
 		case seen[lower]:
 			bad("headers."+shorten(lower), "the name again", "each name once, in any letter case")
 		case lower == "x-release-tag" && r.Tag != "":
 			bad("release_tag", federation.Quote(r.Tag)+" and the header x-release-tag", "one of the two")
 		case !isFieldValue(value):
-			bad("headers."+shorten(lower), federation.Quote(value), "what a header field can hold")
+			bad("headers."+shorten(lower), federation.Quote(value), "a header value without control characters")
 		}
 		seen[lower] = true
-	}
-	if len(wrong) == 0 {
-		return nil
 	}
 	return wrong
 }
 
-// isToken is the token of RFC 9110, 5.6.2, of a sane length.
+// isToken reports whether text is a token (RFC 9110, 5.6.2) of a reasonable length.
 func isToken(text string) bool {
-	for i := range len(text) {
-		c := text[i]
-		if c <= ' ' || c > '~' || strings.IndexByte(`"(),/:;<=>?@[\]{}`, c) >= 0 {
-			return false
-		}
-	}
-	return text != "" && len(text) <= federation.MaxNameLength
+	return len(text) <= federation.MaxNameLength && isVisible(text) && !strings.ContainsAny(text, `"(),/:;<=>?@[\]{}`)
 }
 
+// isVisible reports whether text is printable ASCII without spaces, and neither empty nor too long.
 func isVisible(text string) bool {
-	for i := range len(text) {
-		if text[i] <= ' ' || text[i] > '~' {
-			return false
-		}
-	}
-	return text != "" && len(text) <= maxExplainText
+	return text != "" && len(text) <= maxExplainText && !strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' || c > '~' })
 }
 
-// isFieldValue is RFC 9110, 5.5: no control characters but tab.
+// isFieldValue reports whether text has no control characters except tab (RFC 9110, 5.5).
 func isFieldValue(text string) bool {
-	for i := range len(text) {
-		if c := text[i]; c < ' ' && c != '\t' || c == 0x7f {
-			return false
-		}
-	}
-	return len(text) <= maxExplainText
+	return len(text) <= maxExplainText && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f })
 }

@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"net/http"
+	"cmp"
 	"slices"
 	"time"
 
@@ -9,7 +9,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-func (s *Server) getFederation(w http.ResponseWriter, _ *call) error {
+func (s *Server) getFederation(*request) (any, error) {
 	snap := s.opts.Catalog.Snapshot()
 	answer := api.Federation{
 		Edge:      s.opts.Self.ID,
@@ -30,27 +30,22 @@ func (s *Server) getFederation(w http.ResponseWriter, _ *call) error {
 	for n := range snap.Edges {
 		answer.Edges = append(answer.Edges, wireEdge(&snap.Edges[n]))
 	}
-	s.replyJSON(w, http.StatusOK, answer)
-	return nil
+	return answer, nil
 }
 
 func wireEdge(e *federation.Edge) api.Edge {
-	status := string(e.Status)
-	if e.Status == federation.EdgeUnknown {
-		status = "unknown"
-	}
 	return api.Edge{
-		ID: e.ID, Cluster: e.Cluster, Zone: e.Zone, Region: e.Region, Status: status,
+		ID: e.ID, Cluster: e.Cluster, Zone: e.Zone, Region: e.Region, Status: cmp.Or(string(e.Status), "unknown"),
 		Incarnation: e.Incarnation, Data: e.Data, Admin: e.Admin, Peer: e.Peer,
 		Revision: e.Revision, Clock: e.Clock, Digest: e.Digest, Config: e.Config,
 		LagMS: time.Duration(e.Lag).Milliseconds(),
 	}
 }
 
-func (s *Server) getServices(w http.ResponseWriter, _ *call) error {
+func (s *Server) getServices(*request) (any, error) {
 	snap, staleSince, err := s.view()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	declared := make(map[string]*federation.Service)
 	names := snap.Services()
@@ -69,23 +64,20 @@ func (s *Server) getServices(w http.ResponseWriter, _ *call) error {
 	names = slices.Compact(names)
 	answer := api.Services{Revision: snap.Revision, StaleSince: staleSince, Services: make([]api.Service, 0, len(names))}
 	for _, name := range names {
-		view := snap.Service(name)
-		service := summary(name, view)
+		service := summarize(name, declared[name], snap.Service(name))
 		service.Releases = covering[name]
-		if d := declared[name]; d == nil {
-			service.Undeclared = true
-		} else if d.Baseline != nil {
-			service.Baseline, service.BaselineInstances = d.Baseline, new(selected(*d.Baseline, view))
-		}
 		answer.Services = append(answer.Services, service)
 	}
-	s.replyJSON(w, http.StatusOK, answer)
-	return nil
+	return answer, nil
 }
 
-// summary counts a service's instances; view is nil when there is none.
-func summary(name string, view *federation.ServiceView) api.Service {
-	service := api.Service{Name: name, Zones: map[string]int{}, Versions: map[string]int{}}
+// summarize counts a service's instances. declared is nil without a document, view without
+// instances.
+func summarize(name string, declared *federation.Service, view *federation.ServiceView) api.Service {
+	service := api.Service{Name: name, Zones: map[string]int{}, Versions: map[string]int{}, Undeclared: declared == nil}
+	if declared != nil && declared.Baseline != nil {
+		service.Baseline, service.BaselineInstances = declared.Baseline, new(0)
+	}
 	if view == nil {
 		return service
 	}
@@ -96,22 +88,12 @@ func summary(name string, view *federation.ServiceView) api.Service {
 		if usable(e) {
 			service.Usable++
 		}
+		if service.Baseline != nil && service.Baseline.Matches(e.Instance) {
+			*service.BaselineInstances++
+		}
 		if e.Draining {
 			service.Draining++
 		}
 	}
 	return service
-}
-
-// selected counts the instances that a selector matches; view is nil when there is none.
-func selected(by federation.Selector, view *federation.ServiceView) int {
-	count := 0
-	if view != nil {
-		for _, e := range view.Endpoints {
-			if by.Matches(e.Instance) {
-				count++
-			}
-		}
-	}
-	return count
 }

@@ -1,18 +1,16 @@
 package admin
 
 import (
-	"bytes"
 	"encoding/json"
 	"io"
 
-	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// listMemory is how many bytes a list counts until its client has read it: more than 3,000 clients can
-// read lists at once. It may take 200 KB more, if the service has 20,000 instances and changes between
-// the requests of such clients.
+// listMemory is the number of bytes that a list is charged until it is read, so more than 3,000
+// clients can read lists at once. A list holds 200 KB more if the service has 20,000 instances and
+// changes between the requests.
 const listMemory = 20 << 10
 
 // instanceList is the response with the instances of a service. It is encoded while the client
@@ -25,13 +23,6 @@ type instanceList struct {
 }
 
 var _ exchange.Body = (*instanceList)(nil)
-
-// newInstanceList completes an answer without instances by those of the endpoints.
-func (s *Server) newInstanceList(answer *api.Instances, endpoints []*federation.Endpoint) (*instanceList, error) {
-	empty, err := json.Marshal(answer)
-	head, _ := bytes.CutSuffix(empty, []byte("]}")) // instances are the last field
-	return &instanceList{server: s, piece: head, rest: endpoints}, err
-}
 
 // Next implements [exchange.Body].
 func (l *instanceList) Next() ([]byte, error) {

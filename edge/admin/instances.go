@@ -1,10 +1,14 @@
 package admin
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,9 +18,8 @@ import (
 	"github.com/grayfed/grayfed/registry"
 )
 
-// view returns what this edge knows of the instances and, while etcd does not confirm it,
-// since when. Until the edge has a view, from etcd or from its cache, it knows of no instance,
-// which does not mean that there is none: that is an error.
+// view returns the current snapshot and, if etcd does not confirm it, the time since when. Until
+// the edge has read etcd or its cache, view returns an error instead of an empty snapshot.
 func (s *Server) view() (snap *federation.Snapshot, staleSince time.Time, err error) {
 	r := s.opts.Status.Registry()
 	if !r.Synced && !r.FromCache {
@@ -29,40 +32,38 @@ func (s *Server) view() (snap *federation.Snapshot, staleSince time.Time, err er
 	return s.opts.Catalog.Snapshot(), r.StaleSince, nil
 }
 
-func (s *Server) getInstances(w http.ResponseWriter, c *call) error {
+func (s *Server) getInstances(r *request) (any, error) {
 	snap, staleSince, err := s.view()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	answer := api.Instances{Revision: snap.Revision, StaleSince: staleSince, Service: c.vars["service"], Instances: []api.Instance{}}
-	var endpoints []*federation.Endpoint
-	if view := snap.Service(answer.Service); view != nil {
-		endpoints = view.Endpoints
+	answer := api.Instances{Revision: snap.Revision, StaleSince: staleSince, Service: r.vars["service"], Instances: []api.Instance{}}
+	empty, err := json.Marshal(answer)
+	head := bytes.TrimSuffix(empty, []byte("]}")) // instances are the last field
+	r.response.header.Set("Content-Type", api.ContentTypeJSON)
+	return &instanceList{server: s, piece: head, rest: endpointsOf(snap, answer.Service)}, err
+}
+
+func endpointsOf(snap *federation.Snapshot, service string) []*federation.Endpoint {
+	if view := snap.Service(service); view != nil {
+		return view.Endpoints
 	}
-	list, err := s.newInstanceList(&answer, endpoints)
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Content-Type", api.ContentTypeJSON)
-	w.WriteHeader(http.StatusOK)
-	c.stream = list
 	return nil
 }
 
-func (s *Server) getInstance(w http.ResponseWriter, c *call) error {
+func (s *Server) getInstance(r *request) (any, error) {
 	snap, _, err := s.view()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	e := snap.Endpoint(c.key())
+	e := snap.Endpoint(r.key())
 	if e == nil {
-		return registry.ErrNotFound
+		return nil, registry.ErrNotFound
 	}
-	s.replyJSON(w, http.StatusOK, s.wireEndpoint(e))
-	return nil
+	return s.wireEndpoint(e), nil
 }
 
-// wireEndpoint is an instance of the snapshot.
+// wireEndpoint returns an instance with its health and load.
 func (s *Server) wireEndpoint(e *federation.Endpoint) api.Instance {
 	i := wireInstance(e.Instance)
 	i.Health = wireHealth(s.opts.Catalog.Judgement(e))
@@ -83,8 +84,7 @@ func wireHealth(j federation.Judgement) api.Health {
 	return h
 }
 
-// usable reports whether a request could be sent to an endpoint now. A catalog may have
-// no runtimes.
+// usable reports whether a request could be sent to an endpoint now.
 func usable(e *federation.Endpoint) bool {
 	return e.Weight > 0 && e.Eligible() && (e.Runtime == nil || e.Runtime.Admits())
 }
@@ -100,17 +100,13 @@ func healthPercent(h federation.Health) int {
 	}
 }
 
-// wireInstance is an instance as it is stored, its health unknown.
+// wireInstance returns an instance as it is stored, with unknown health.
 func wireInstance(i *federation.Instance) api.Instance {
-	protocol := i.Protocol
-	if protocol == "" {
-		protocol = federation.HTTP1
-	}
 	return api.Instance{
 		Service: i.Service, ID: i.ID, Cluster: i.Cluster, Zone: i.Zone, Region: i.Region,
 		Address: i.Address, Version: i.Version, Tags: i.Tags, Capacity: i.Capacity,
 		Weight: i.Weight, RegisteredWeight: i.RegisteredWeight,
-		Protocol: string(protocol), HealthPath: i.HealthPath, TTL: i.TTL, Draining: i.Draining, Failed: i.Failed, Stale: i.Stale,
+		Protocol: string(cmp.Or(i.Protocol, federation.HTTP1)), HealthPath: i.HealthPath, TTL: i.TTL, Draining: i.Draining, Failed: i.Failed, Stale: i.Stale,
 		Owner: i.Owner, Orphaned: !i.OrphanedAt.IsZero(), OrphanedSince: i.OrphanedAt,
 		Stamp: i.Stamp, Revision: i.Revision,
 		Health: api.Health{Status: federation.HealthUnknown.String(), Percent: 100, Source: federation.SourceNone.String()},
@@ -118,111 +114,78 @@ func wireInstance(i *federation.Instance) api.Instance {
 	}
 }
 
-func (s *Server) putInstance(w http.ResponseWriter, c *call) error {
-	options, err := s.writeOptions(c)
+func (s *Server) putInstance(r *request) (any, error) {
+	options, err := s.writeOptions(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	data, err := s.readBody(w, c.Request)
+	data, err := s.readBody(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if data == nil {
-		return badBody("found none, allowed the registration as a JSON object")
-	}
-	instance, err := s.registration(c.key(), data)
+	instance, err := s.registration(r.key(), data)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	isNew := s.opts.Catalog.Snapshot().Endpoint(c.key()) == nil
-	if isNew {
-		if err := s.checkRoom(c.key().Service); err != nil {
-			return err
+	if snap := s.opts.Catalog.Snapshot(); snap.Endpoint(r.key()) == nil {
+		// The limit keeps one token from filling etcd. Registrations in progress are not counted.
+		if n := len(endpointsOf(snap, instance.Service)); n > 0 && n >= s.opts.MaxInstances {
+			return nil, problem(http.StatusForbidden, api.ProblemLimit, "Too Many Instances", fmt.Sprintf(
+				"%s has %d instances, and the edge's setting registration.max_instances_per_service allows %d: deregister some, or raise the setting at all edges",
+				instance.Service, n, s.opts.MaxInstances))
 		}
+		r.response.status = http.StatusCreated
 	}
-	stored, err := s.opts.Registry().Register(c.Context(), instance, options)
+	stored, err := s.opts.Registry().Register(r.Context(), instance, options)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	status := http.StatusOK
-	if isNew {
-		status = http.StatusCreated
-	}
-	s.replyStored(w, status, &stored)
-	return nil
+	return s.storedInstance(r, &stored), nil
 }
 
-// checkRoom refuses another instance of a service that has as many as allowed, so that one token
-// cannot fill etcd. Registrations in progress are not counted.
-func (s *Server) checkRoom(service string) error {
-	view := s.opts.Catalog.Snapshot().Service(service)
-	if view == nil || len(view.Endpoints) < s.opts.MaxInstances {
-		return nil
-	}
-	return problem(http.StatusForbidden, api.ProblemLimit, "Too Many Instances", fmt.Sprintf(
-		"%s has %d instances, and the edge's setting registration.max_instances_per_service allows %d: deregister some, or raise the setting at all edges",
-		service, len(view.Endpoints), s.opts.MaxInstances))
-}
-
-// registration makes an instance of a body, with its defaults, or returns
-// everything that is wrong with it.
+// registration decodes the body of a PUT and applies defaults. Its error lists all invalid fields.
 func (s *Server) registration(key federation.Key, data []byte) (federation.Instance, error) {
-	ttl := federation.Duration(api.DefaultTTL)
-	weight := federation.DefaultWeight
-	r := api.Registration{Protocol: string(federation.HTTP1), TTL: &ttl, Weight: &weight}
+	r := api.Registration{Protocol: string(federation.HTTP1), TTL: new(federation.Duration(api.DefaultTTL)), Weight: new(federation.DefaultWeight)}
 	wrong, err := decodeStrict(data, &r)
 	if err != nil {
 		return federation.Instance{}, err
 	}
 	for _, same := range []struct{ field, body, path string }{{"service", r.Service, key.Service}, {"id", r.ID, key.ID}} {
 		if same.body != "" && same.body != same.path {
-			wrong = append(wrong, federation.FieldError{Field: same.field, Found: federation.Quote(same.body), Allowed: "what the path says, or nothing"})
+			wrong = append(wrong, federation.FieldError{Field: same.field, Found: federation.Quote(same.body), Allowed: "the same value as in the path, or none"})
 		}
 	}
 	i := federation.Instance{
 		Key:      key,
-		Locality: federation.Locality{Cluster: r.Cluster, Zone: r.Zone, Region: r.Region},
+		Locality: federation.Locality{Cluster: r.Cluster, Zone: r.Zone, Region: cmp.Or(r.Region, s.regionOf(r.Zone))},
 		Address:  r.Address, Version: r.Version, Tags: r.Tags, Weight: *r.Weight, Capacity: r.Capacity,
 		Protocol: federation.Protocol(r.Protocol), HealthPath: r.HealthPath, Draining: r.Draining, TTL: *r.TTL,
 	}
-	if i.Region == "" {
-		i.Region = s.regionOf(i.Zone)
-	}
-	wrong = append(wrong, remaining(wrong, i.Validate(), s.checkAddress(i.Zone, i.Address))...)
+	wrong = addFieldErrors(wrong, i.Validate())
+	wrong = addFieldErrors(wrong, s.checkAddress(i.Zone, i.Address))
 	if len(wrong) > 0 {
 		return federation.Instance{}, wrong
 	}
 	return i, nil
 }
 
-// remaining are the errors of fields that nothing was found wrong with yet: one
-// that was not read has its zero value, which is no news.
-func remaining(known federation.FieldErrors, errs ...error) (more federation.FieldErrors) {
-	seen := make(map[string]bool)
-	for _, e := range known {
-		seen[e.Field] = true
-	}
-	for _, err := range errs {
-		found, ok := errors.AsType[federation.FieldErrors](err)
-		if !ok {
-			continue
+// addFieldErrors appends the field errors in err, except for fields that already have an error:
+// a field that could not be decoded has its zero value, which would be reported again.
+func addFieldErrors(known federation.FieldErrors, err error) federation.FieldErrors {
+	all := known
+	found, _ := errors.AsType[federation.FieldErrors](err)
+	for _, e := range found {
+		if e.Field == "healthPath" { // its name in etcd
+			e.Field = "health_path"
 		}
-		for _, e := range found {
-			if e.Field == "healthPath" { // as the stored form spells it
-				e.Field = "health_path"
-			}
-			if !seen[e.Field] {
-				more = append(more, e)
-			}
-		}
-		for _, e := range more {
-			seen[e.Field] = true
+		if !slices.ContainsFunc(known, func(k federation.FieldError) bool { return k.Field == e.Field }) {
+			all = append(all, e)
 		}
 	}
-	return more
+	return all
 }
 
-// regionOf is the region of a zone's edges, "" when this edge knows none.
+// regionOf returns the region of a zone's edges, or "" if it is unknown.
 func (s *Server) regionOf(zone string) string {
 	if zone == s.opts.Self.Zone {
 		return s.opts.Self.Region
@@ -235,14 +198,13 @@ func (s *Server) regionOf(zone string) string {
 	return ""
 }
 
-// checkAddress refuses addresses that would get no requests, and those outside of the setting
-// registration.allowed_cidrs.
+// checkAddress rejects addresses that the catalog denies or registration.allowed_cidrs lacks.
 func (s *Server) checkAddress(zone, address string) error {
-	refuse := func(allowed string) error {
+	reject := func(allowed string) error {
 		return federation.FieldErrors{{Field: "address", Found: federation.Quote(address), Allowed: allowed}}
 	}
 	if reason := s.opts.Catalog.DenyAddress(zone, address); reason != "" {
-		return refuse("no " + reason)
+		return reject("no " + reason)
 	}
 	at, _ := netip.ParseAddrPort(address) // the catalog allows no other form
 	names := make([]string, len(s.opts.AllowedAddresses))
@@ -252,103 +214,89 @@ func (s *Server) checkAddress(zone, address string) error {
 		}
 		names[i] = prefix.String()
 	}
-	return refuse("an address in the edge's setting registration.allowed_cidrs, which is [" + strings.Join(names, ", ") + "]")
+	return reject("an address in the edge's setting registration.allowed_cidrs, which is [" + strings.Join(names, ", ") + "]")
 }
 
-func (s *Server) deleteInstance(w http.ResponseWriter, c *call) error {
-	options, err := s.emptyWrite(w, c)
+func (s *Server) deleteInstance(r *request) (any, error) {
+	options, err := s.writeOptions(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	queued, err := s.opts.Registry().Deregister(c.Context(), c.key(), options)
-	switch {
-	case err != nil:
-		return err
-	case queued:
-		s.replyJSON(w, http.StatusAccepted, api.Deregistration{Queued: true})
-	default:
-		w.WriteHeader(http.StatusNoContent)
+	if err := s.checkEmptyBody(r); err != nil {
+		return nil, err
 	}
-	return nil
+	queued, err := s.opts.Registry().Deregister(r.Context(), r.key(), options)
+	if queued {
+		r.response.status = http.StatusAccepted
+		return api.Deregistration{Queued: true}, err
+	}
+	r.response.status = http.StatusNoContent
+	return nil, err
 }
 
-func (s *Server) postHeartbeat(w http.ResponseWriter, c *call) error {
-	if err := s.emptyBody(w, c); err != nil {
-		return err
+func (s *Server) postHeartbeat(r *request) (any, error) {
+	if err := s.checkEmptyBody(r); err != nil {
+		return nil, err
 	}
-	if err := s.opts.Registry().Heartbeat(c.Context(), c.key()); err != nil {
-		return err
+	if err := s.opts.Registry().Heartbeat(r.Context(), r.key()); err != nil {
+		return nil, err
 	}
-	if e := s.opts.Catalog.Snapshot().Endpoint(c.key()); e != nil {
-		s.replyJSON(w, http.StatusOK, s.wireEndpoint(e))
-	} else {
-		w.WriteHeader(http.StatusNoContent)
+	if e := s.opts.Catalog.Snapshot().Endpoint(r.key()); e != nil {
+		return s.wireEndpoint(e), nil
 	}
-	return nil
+	r.response.status = http.StatusNoContent
+	return nil, nil
 }
 
-func (s *Server) patchInstance(w http.ResponseWriter, c *call) error {
-	options, err := s.writeOptions(c)
+func (s *Server) patchInstance(r *request) (any, error) {
+	options, err := s.writeOptions(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	data, err := s.readBody(w, c.Request)
+	data, err := s.readBody(r)
 	if err != nil {
-		return err
-	}
-	if data == nil {
-		return badBody("found none, allowed the changes as a JSON object")
+		return nil, err
 	}
 	var update federation.InstanceUpdate
 	wrong, err := decodeStrict(data, &update)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(wrong) > 0 {
-		return wrong
+		return nil, wrong
 	}
-	stored, err := s.opts.Registry().Update(c.Context(), c.key(), update, options)
+	stored, err := s.opts.Registry().Update(r.Context(), r.key(), update, options)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	s.replyStored(w, http.StatusOK, &stored)
-	return nil
+	return s.storedInstance(r, &stored), nil
 }
 
-// replyStored answers with what was stored; 202 when etcd has yet to confirm.
-func (s *Server) replyStored(w http.ResponseWriter, status int, i *federation.Instance) {
+// storedInstance returns the response to a write. It sets the ETag, or status 202 if the write is
+// queued.
+func (s *Server) storedInstance(r *request, i *federation.Instance) api.Instance {
 	if i.Revision == 0 {
-		status = http.StatusAccepted
+		r.response.status = http.StatusAccepted
 	} else {
-		w.Header().Set("ETag", `"`+strconv.FormatInt(i.Revision, 10)+`"`)
+		r.response.header.Set("ETag", `"`+strconv.FormatInt(i.Revision, 10)+`"`)
 	}
 	answer := wireInstance(i)
-	// What is known of its health is still true of the same address.
+	// The known health still applies if the address is the same.
 	if e := s.opts.Catalog.Snapshot().Endpoint(i.Key); e != nil && e.Address == i.Address {
 		seen := s.wireEndpoint(e)
 		answer.Health, answer.InFlight = seen.Health, seen.InFlight
 		answer.Usable = seen.Usable && answer.Usable
 	}
 	answer.Warnings = s.warnings(i)
-	s.replyJSON(w, status, answer)
+	return answer
 }
 
-// emptyWrite is for writes without a body.
-func (s *Server) emptyWrite(w http.ResponseWriter, c *call) (registry.PutOptions, error) {
-	options, err := s.writeOptions(c)
-	if err != nil {
-		return options, err
-	}
-	return options, s.emptyBody(w, c)
-}
-
-// emptyBody refuses what would be ignored, and names that no instance can
-// have. Some clients send {} for nothing.
-func (s *Server) emptyBody(w http.ResponseWriter, c *call) error {
-	if key := c.key(); !federation.ValidName(key.Service) || !federation.ValidName(key.ID) {
+// checkEmptyBody rejects invalid instance names, and any body except {}, which some clients send.
+func (s *Server) checkEmptyBody(r *request) error {
+	if key := r.key(); !federation.ValidName(key.Service) || !federation.ValidName(key.ID) {
 		return registry.ErrNotFound
 	}
-	data, err := s.readBody(w, c.Request)
+	data, err := s.readBody(r)
 	if err != nil || data == nil {
 		return err
 	}
@@ -359,17 +307,16 @@ func (s *Server) emptyBody(w http.ResponseWriter, c *call) error {
 	return err
 }
 
-// writeOptions reads the preconditions (RFC 9110, 13.1). The revision is the
-// entity tag, and it is strong.
-func (s *Server) writeOptions(c *call) (registry.PutOptions, error) {
-	options := registry.PutOptions{Actor: c.actor}
-	if c.services != nil {
-		options.Allow = func(size int) error { return s.writes.allow(c.key().Service, size) }
+// writeOptions reads the preconditions (RFC 9110, 13.1). The revision is a strong entity tag.
+func (s *Server) writeOptions(r *request) (registry.PutOptions, error) {
+	options := registry.PutOptions{Actor: r.actor}
+	if r.token.services != nil {
+		options.Allow = func(size int) error { return s.writes.allow(r.key().Service, size) }
 	}
-	if c.Header.Get("If-None-Match") != "" || c.Header.Get("If-Unmodified-Since") != "" {
+	if r.Header.Get("If-None-Match") != "" || r.Header.Get("If-Unmodified-Since") != "" {
 		return options, badHeader("If-None-Match, If-Unmodified-Since", "a precondition", "If-Match alone")
 	}
-	fields := c.Header.Values("If-Match")
+	fields := r.Header.Values("If-Match")
 	if len(fields) == 0 {
 		return options, nil
 	}
@@ -379,7 +326,7 @@ func (s *Server) writeOptions(c *call) (registry.PutOptions, error) {
 	}
 	revision, err := strconv.ParseInt(tag[1:len(tag)-1], 10, 64)
 	if err != nil || revision < 1 {
-		return options, registry.ErrPreconditionFailed // well formed, and no revision of anything
+		return options, registry.ErrPreconditionFailed // a valid entity tag that cannot match
 	}
 	options.IfMatch = revision
 	return options, nil

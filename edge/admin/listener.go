@@ -1,20 +1,20 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/http"
 	"syscall"
 
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/listen"
 )
 
-// defaultMaxConnections returns the limit of a listener's connections: more than twice the instances
-// that an edge is built for, but not more than a third of the file descriptors. The others are for
-// the ports of clients.
+// defaultMaxConnections returns a listener's connection limit: more than twice the instances that
+// an edge is built for, but at most a third of the file descriptors. The rest is for the data
+// listeners.
 func defaultMaxConnections() int {
 	const limit = 50_000
 	var files syscall.Rlimit
@@ -28,16 +28,19 @@ func defaultMaxConnections() int {
 // because each instance keeps one open.
 type listener struct {
 	*listen.Listener
-	codec  *http1.Server
-	places *listen.Slots
+	codec   *http1.Server
+	slots   *listen.Slots
+	unsent  budget[uint64] // by connection
+	respond func(*request)
 }
 
 // open binds an address; nothing is accepted until run. config is nil for cleartext.
-func (s *Server) open(ctx context.Context, name, address string, config *tls.Config, serve func(*recorder, *http.Request)) (*listener, error) {
-	l := &listener{places: listen.NewSlots(s.maxConnections, config != nil)}
+func (s *Server) open(ctx context.Context, name, address string, config *tls.Config, serve handlerFunc) (*listener, error) {
+	l := &listener{slots: listen.NewSlots(s.maxConnections, config != nil), unsent: budget[uint64]{limit: maxUnsent}}
+	l.respond = func(r *request) { s.respond(r, serve) }
 	var err error
 	l.codec, err = http1.NewServer(http1.Options{
-		Handler:      handler{serve: serve, places: l.places, unsent: new(unsent)},
+		Handler:      l,
 		Engine:       s.engine,
 		HeadTimeout:  s.timeouts.head,
 		BodyTimeout:  s.timeouts.read,
@@ -49,23 +52,18 @@ func (s *Server) open(ctx context.Context, name, address string, config *tls.Con
 		return nil, err
 	}
 	l.Listener, err = listen.Open(ctx, listen.Options{
-		Name: name, Address: address, MaxConnections: 2 * s.maxConnections, Gate: l.places,
+		Name: name, Address: address, MaxConnections: 2 * s.maxConnections, Gate: l.slots,
 		HTTP1: l.codec, TLS: config, HeadTimeout: s.timeouts.head,
-		Registerer: s.opts.Registerer, Log: s.log, OnPanic: s.opts.OnPanic,
+		Registerer: s.opts.Registerer, Log: s.opts.Log, OnPanic: s.opts.OnPanic,
 	})
 	return l, err
 }
 
-var errStopped = errors.New("the listener was closed")
-
-// run serves until close. An error is one that accepting cannot recover from.
+// run accepts connections until that fails permanently or the listener is closed.
 func (l *listener) run() error {
-	err := l.Run()
-	if err == nil {
-		err = errStopped
-	}
+	err := cmp.Or(l.Run(), errors.New("the listener was closed"))
 	return fmt.Errorf("serve the API at %s: %w", l.Address(), err)
 }
 
-// refused counts connections that were closed at a limit.
-func (l *listener) refused() uint64 { return l.Stats().Rejected + l.places.Evictions() }
+// rejected returns the number of connections that were closed at a limit.
+func (l *listener) rejected() uint64 { return l.Stats().Rejected + l.slots.Evictions() }

@@ -4,47 +4,25 @@ import (
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics counts what the API is asked.
-type metrics struct {
-	requests *prometheus.CounterVec
-}
-
-func newMetrics(reg prometheus.Registerer, s *Server) (*metrics, error) {
-	m := &metrics{
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "grayfed_admin_requests_total",
-			Help: "Requests of the HTTP API by endpoint (none: refused before it was known, or no such) and class of status.",
-		}, []string{"endpoint", "code"}),
-	}
-	if reg == nil {
-		return m, nil
-	}
-	events := s.opts.Events
-	for _, c := range []prometheus.Collector{
-		m.requests,
-		prometheus.NewGaugeFunc(
-			prometheus.GaugeOpts{Name: "grayfed_admin_event_subscribers", Help: "Open streams of events."},
-			func() float64 { return float64(events.readers.Load()) }),
-		prometheus.NewCounterFunc(
-			prometheus.CounterOpts{Name: "grayfed_admin_events_total", Help: "Events published."},
-			func() float64 { return float64(events.published.Load()) }),
-		prometheus.NewCounterFunc(
-			prometheus.CounterOpts{Name: "grayfed_admin_events_missed_total", Help: "Events that a reader was too slow for, summed over readers."},
-			func() float64 { return float64(events.missed.Load()) }),
-		prometheus.NewGaugeFunc(
-			prometheus.GaugeOpts{Name: "grayfed_admin_connections", Help: "Open connections of the API's listeners."},
-			func() float64 { return s.sum(func(l *listener) float64 { return float64(l.Stats().Open) }) }),
-		prometheus.NewCounterFunc(
-			prometheus.CounterOpts{Name: "grayfed_admin_connections_rejected_total", Help: "Connections of the API's listeners closed at a limit."},
-			func() float64 { return s.sum(func(l *listener) float64 { return float64(l.refused()) }) }),
-	} {
-		if err := reg.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
+func (s *Server) registerMetrics() {
+	factory, events := promauto.With(s.opts.Registerer), s.opts.Events
+	s.requests = factory.NewCounterVec(prometheus.CounterOpts{
+		Name: "grayfed_admin_requests_total",
+		Help: "Requests to the HTTP API by endpoint and status class. The endpoint is none if it does not exist or authentication failed.",
+	}, []string{"endpoint", "code"})
+	factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "grayfed_admin_event_subscribers", Help: "Open event streams."},
+		func() float64 { return float64(events.subscribers.Load()) })
+	factory.NewCounterFunc(prometheus.CounterOpts{Name: "grayfed_admin_events_total", Help: "Events published."},
+		func() float64 { return float64(events.last()) })
+	factory.NewCounterFunc(prometheus.CounterOpts{Name: "grayfed_admin_events_missed_total", Help: "Events that slow subscribers missed, summed over subscribers."},
+		func() float64 { return float64(events.missed.Load()) })
+	factory.NewGaugeFunc(prometheus.GaugeOpts{Name: "grayfed_admin_connections", Help: "Open connections of the API's listeners."},
+		func() float64 { return s.sum(func(l *listener) float64 { return float64(l.Stats().Open) }) })
+	factory.NewCounterFunc(prometheus.CounterOpts{Name: "grayfed_admin_connections_rejected_total", Help: "Connections of the API's listeners closed at a limit."},
+		func() float64 { return s.sum(func(l *listener) float64 { return float64(l.rejected()) }) })
 }
 
 func (s *Server) sum(of func(*listener) float64) (total float64) {
@@ -54,11 +32,10 @@ func (s *Server) sum(of func(*listener) float64) (total float64) {
 	return total
 }
 
-// answered counts one answer; e is nil when the endpoint is not known.
-func (m *metrics) answered(e *endpoint, status int) {
+func (s *Server) countRequest(r *request) {
 	name := "none"
-	if e != nil {
+	if e := r.endpoint; e != nil {
 		name = e.method + " " + e.path
 	}
-	m.requests.WithLabelValues(name, strconv.Itoa(status/100)+"xx").Inc()
+	s.requests.WithLabelValues(name, strconv.Itoa(r.response.status/100)+"xx").Inc()
 }

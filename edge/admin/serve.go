@@ -6,101 +6,98 @@ import (
 	"net/http"
 
 	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// serveAPI is the handler of the API's listener.
-func (s *Server) serveAPI(w *recorder, r *http.Request) {
-	s.serve(w, r, func() (_ *endpoint, err error) {
-		defer func() { s.noteRefused(r, err) }()
-		// Callers that are not identified do not learn which paths exist, except for
-		// those that are open to all.
-		if e, vars := s.openEndpoint(r); e != nil {
-			return e, e.answer(s, w, &call{Request: r, vars: vars})
-		}
-		who, err := s.admit(w, r)
-		if err != nil {
+// serveAPI authenticates, authorizes and answers a request to the admin listener.
+func (s *Server) serveAPI(r *request) (result any, err error) {
+	e, allowed := s.match(r)
+	if e != nil && e.heartbeat {
+		defer func() { s.noteRejectedHeartbeat(r, err) }()
+	}
+	// Authentication comes first, so that unknown callers do not learn which paths exist.
+	if e == nil || !e.public {
+		if err := s.authenticate(r); err != nil {
 			return nil, err
 		}
-		w.keep = w.identify(who.line)
-		e, vars, err := s.find(w, r)
-		if err != nil {
-			return nil, err
-		}
-		if err := who.checkRole(r.Method, e, vars); err != nil {
-			return e, err
-		}
-		return e, e.answer(s, w, &call{Request: r, caller: who, vars: vars})
-	})
+		r.response.keepAlive = r.claimSlot(r.token.line)
+	}
+	if e == nil {
+		return nil, r.notFound(allowed)
+	}
+	r.endpoint = e
+	if err := r.authorize(); err != nil {
+		return nil, err
+	}
+	return e.serve(s, r)
 }
 
-// serveHealth is the handler of the health listener.
-func (s *Server) serveHealth(w *recorder, r *http.Request) {
-	s.serve(w, r, func() (*endpoint, error) {
-		e, vars, err := s.find(w, r)
-		if err != nil {
-			return nil, err
-		}
-		if !e.health {
-			return nil, plainProblem(http.StatusNotFound, "this listener has /healthz, /readyz and /v1/failover/check; all else is at admin.address")
-		}
-		return e, e.answer(s, w, &call{Request: r, vars: vars})
-	})
+// serveHealth answers a request to the health listener.
+func (s *Server) serveHealth(r *request) (any, error) {
+	e, allowed := s.match(r)
+	if e == nil {
+		return nil, r.notFound(allowed)
+	}
+	if !e.health {
+		return nil, plainProblem(http.StatusNotFound, "this listener only serves /healthz, /readyz and /v1/failover/check; the API is at admin.address")
+	}
+	r.endpoint = e
+	return e.serve(s, r)
 }
 
-// answer has the endpoint answer a request.
-func (e *endpoint) answer(s *Server, w *recorder, c *call) error {
-	err := e.serve(s, w, c)
-	w.stream = c.stream
-	return err
+// noteRejectedHeartbeat notifies the registry if a heartbeat failed because of its token or its
+// content, since the instance is not silent then. A registration can become invalid when the edge's
+// settings change, or exceed the write limit.
+func (s *Server) noteRejectedHeartbeat(r *request, err error) {
+	if err == nil {
+		return
+	}
+	switch p, _ := problemOf(err); p.Status {
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusBadRequest, http.StatusUnprocessableEntity,
+		http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusTooManyRequests:
+		s.opts.Registry().RejectedHeartbeat(r.key())
+	}
 }
 
 var errPanicked = errors.New("the handler panicked")
 
-// serve answers with the problem of what handle returns, and counts.
-func (s *Server) serve(w *recorder, r *http.Request, handle func() (*endpoint, error)) {
-	var e *endpoint
+// respond calls serve, turns its result or its error into the response, and counts the request.
+func (s *Server) respond(r *request, serve handlerFunc) {
+	w := &r.response
 	var err error
-	if !s.opts.OnPanic.Do(func() { e, err = handle() }) {
-		w.status, err = 0, errPanicked
+	if !s.opts.OnPanic.Do(func() { err = w.setResult(serve(s, r)) }) {
+		err = errPanicked
 		w.body.Reset()
 		clear(w.header)
 	}
-	w.Header().Set("Cache-Control", "no-store")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	if err != nil && w.status == 0 {
+	w.header.Set("Cache-Control", "no-store")
+	w.header.Set("X-Content-Type-Options", "nosniff")
+	if err != nil {
 		p, internal := problemOf(err)
 		if internal {
-			s.log.Error("request of the API failed", "method", r.Method, "path", r.URL.Path, "error", err)
+			s.opts.Log.Error("API request failed", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
-		s.refuse(w, r, p)
+		w.status, p.Instance = p.Status, r.URL.EscapedPath()
+		if p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests {
+			w.header.Set("Retry-After", "1")
+		}
+		w.header.Set("Content-Type", api.ContentTypeProblem)
+		_ = json.NewEncoder(&w.body).Encode(p) // a problem always encodes
 	}
-	s.metrics.answered(e, w.status)
+	s.countRequest(r)
 }
 
-// refuse writes a problem document. The problem is another's to keep.
-func (s *Server) refuse(w http.ResponseWriter, r *http.Request, p *api.Problem) {
-	told := *p
-	told.Instance = r.URL.EscapedPath()
-	if told.Status == http.StatusServiceUnavailable || told.Status == http.StatusTooManyRequests {
-		w.Header().Set("Retry-After", "1")
+// setResult makes the result of a [handlerFunc] the body.
+func (w *response) setResult(result any, err error) error {
+	if err != nil || result == nil {
+		return err
 	}
-	s.reply(w, told.Status, api.ContentTypeProblem, &told)
+	if w.stream, _ = result.(exchange.Body); w.stream != nil {
+		return nil
+	}
+	w.header.Set("Content-Type", api.ContentTypeJSON)
+	return json.NewEncoder(&w.body).Encode(result)
 }
 
-// reply writes one JSON document.
-func (s *Server) reply(w http.ResponseWriter, status int, contentType string, document any) {
-	data, err := json.Marshal(document)
-	if err != nil { // plain structs and text always encode
-		s.log.Error("answer of the API is not encoded", "error", err)
-		w.WriteHeader(http.StatusInternalServerError)
-		return
-	}
-	data = append(data, '\n')
-	w.Header().Set("Content-Type", contentType)
-	w.WriteHeader(status)
-	_, _ = w.Write(data) // a client that went away needs no answer
-}
-
-func (s *Server) replyJSON(w http.ResponseWriter, status int, document any) {
-	s.reply(w, status, api.ContentTypeJSON, document)
-}
+// notNil returns a copy of list that is encoded as [] instead of null if it is empty.
+func notNil[T any](list []T) []T { return append([]T{}, list...) }

@@ -1,6 +1,5 @@
-// Package admin serves the HTTP API of one edge: package api has the words,
-// openapi.json the contract. It decides nothing: reads are answered from the
-// edge's own snapshot, writes go to the [Registry].
+// Package admin serves the HTTP API of one edge. Package api has its types, and openapi.json
+// describes it. Reads are answered from the edge's own snapshot; writes go to the [Registry].
 package admin
 
 import (
@@ -8,7 +7,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -16,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gorilla/mux"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/time/rate"
 
@@ -26,24 +25,22 @@ import (
 // Server is the HTTP API of one edge.
 type Server struct {
 	opts        Options
-	log         *slog.Logger
-	tokens      *tokens      // nil: none are asked for
+	tokens      *tokens      // nil without a tokens file
 	certificate *certs.Store // nil: cleartext
 	reloading   sync.Mutex   // serializes reloads of tokens
-	metrics     *metrics
+	requests    *prometheus.CounterVec
 	router      *mux.Router
-	endpoints   map[string]*endpoint // by the name of their route
-	bodies      bodies
+	endpoints   map[string]map[string]*endpoint // by path and method
+	bodies      budget[*bodyReader]
 	writes      writeLimits
 	scrape      http.Handler // of /metrics
 
 	engine      *http1.Engine
 	api, health *listener // nil before Open; health also without address
-	// stopping is closed when Run shuts down: what would never end by itself
-	// ends.
+	// stopping is closed when Run shuts down, which ends event streams.
 	stopping  chan struct{}
 	timeouts  timeouts
-	keepAlive time.Duration // between comments in the events
+	keepAlive time.Duration // interval of keepalives in event streams
 	// maxConnections is the limit of each listener.
 	maxConnections int
 }
@@ -54,7 +51,9 @@ func New(o Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		opts: o, log: o.Log, engine: http1.NewEngine(), stopping: make(chan struct{}), timeouts: defaultTimeouts(), keepAlive: eventKeepAlive,
+		opts: o, engine: http1.NewEngine(), stopping: make(chan struct{}), keepAlive: eventKeepAlive,
+		timeouts:       timeouts{head: 10 * time.Second, read: 15 * time.Second, write: 30 * time.Second, idle: 2 * time.Minute},
+		bodies:         budget[*bodyReader]{limit: maxBodies},
 		maxConnections: defaultMaxConnections(),
 		writes:         writeLimits{burst: max(o.MaxInstances, minWriteBurst), services: make(map[string]*rate.Limiter)},
 	}
@@ -74,28 +73,25 @@ func New(o Options) (*Server, error) {
 			return nil, err
 		}
 	}
-	if s.metrics, err = newMetrics(o.Registerer, s); err != nil {
-		return nil, fmt.Errorf("admin metrics: %w", err)
-	}
+	s.registerMetrics()
 	s.scrape = promhttp.HandlerFor(o.Gatherer, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes})
 	s.router, s.endpoints = newRouter()
 	return s, nil
 }
 
-// Open binds the listeners, so that a taken port is known before anything else
-// is started. The error names the address.
+// Open binds the listeners, so that a port in use is reported before anything starts.
 func (s *Server) Open(ctx context.Context) error {
 	var config *tls.Config
 	if s.certificate != nil {
 		config = s.certificate.Config()
 	}
-	api, err := s.open(ctx, "admin.address", s.opts.Address, config, s.serveAPI)
+	api, err := s.open(ctx, "admin.address", s.opts.Address, config, (*Server).serveAPI)
 	if err != nil {
 		return fmt.Errorf("admin listener: %w", err)
 	}
 	var health *listener
 	if s.opts.HealthAddress != "" {
-		if health, err = s.open(ctx, "admin.health_address", s.opts.HealthAddress, nil, s.serveHealth); err != nil {
+		if health, err = s.open(ctx, "admin.health_address", s.opts.HealthAddress, nil, (*Server).serveHealth); err != nil {
 			return errors.Join(fmt.Errorf("admin health listener: %w", err), api.Close())
 		}
 	}
@@ -103,11 +99,10 @@ func (s *Server) Open(ctx context.Context) error {
 	return nil
 }
 
-// Address is where the API is, once it is open.
+// Address returns the address of the API, after Open.
 func (s *Server) Address() net.Addr { return s.api.Address() }
 
-// HealthAddress is where the health listener is, once it is open; nil when
-// there is none.
+// HealthAddress returns the address of the health listener, after Open, or nil if there is none.
 func (s *Server) HealthAddress() net.Addr {
 	if s.health == nil {
 		return nil
@@ -115,13 +110,12 @@ func (s *Server) HealthAddress() net.Addr {
 	return s.health.Address()
 }
 
-// listeners are those that are open.
+// listeners returns the listeners that Open has bound.
 func (s *Server) listeners() []*listener {
 	return slices.DeleteFunc([]*listener{s.api, s.health}, func(l *listener) bool { return l == nil })
 }
 
-// Close releases the listeners of a server that is not run; after Run it does
-// nothing.
+// Close closes the listeners. After Run it does nothing.
 func (s *Server) Close() error {
 	var errs []error
 	for _, l := range s.listeners() {
@@ -130,8 +124,8 @@ func (s *Server) Close() error {
 	return errors.Join(errs...)
 }
 
-// Run serves until ctx ends, then lets running requests finish for 5 s. It
-// opens the listeners when Open was not called. It runs once.
+// Run serves until ctx ends, then gives requests in flight 5 s to finish. It calls Open if
+// necessary. Call it once.
 func (s *Server) Run(ctx context.Context) error {
 	if s.api == nil {
 		if err := s.Open(ctx); err != nil {
@@ -150,38 +144,28 @@ func (s *Server) Run(ctx context.Context) error {
 	for _, l := range s.listeners() {
 		running.Go(func() { cancel(l.run()) })
 	}
-	serving, served := context.WithCancel(context.Background())
+	serving, stopEngine := context.WithCancel(context.Background())
 	var engine sync.WaitGroup
 	engine.Go(func() { _ = s.engine.Run(serving) }) // it returns nil
 	<-ctx.Done()
 	close(s.stopping)
-	err := s.shutDown()
+	err := s.Close()
+	draining, stopDraining := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer stopDraining()
+	for _, l := range s.listeners() {
+		running.Go(func() {
+			if l.codec.Drain(draining) != nil { // not an error of the edge: anybody can send half a request
+				s.opts.Log.Warn("API requests did not end in time, closing their connections", "address", l.Address().String())
+			}
+		})
+	}
 	running.Wait()
-	served()
+	stopEngine()
 	engine.Wait()
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, context.DeadlineExceeded) {
 		return cause
 	}
 	return err
-}
-
-// shutDown lets running requests finish, and cuts those that do not.
-func (s *Server) shutDown() error {
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
-	defer cancel()
-	listeners := s.listeners()
-	errs := make([]error, len(listeners))
-	var stopping sync.WaitGroup
-	for n, l := range listeners {
-		stopping.Go(func() {
-			errs[n] = l.Close()
-			if l.codec.Drain(ctx) != nil { // no error: anybody can send half a request
-				s.log.Warn("requests of the API did not end in time and were cut", "address", l.Address().String())
-			}
-		})
-	}
-	stopping.Wait()
-	return errors.Join(errs...)
 }
 
 func (s *Server) watchTokens(ctx context.Context) {
@@ -200,7 +184,7 @@ func (s *Server) reloadTokens() {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
 	s.tokens.reload()
-	s.api.places.CloseUnless(s.tokens.has) // every time: a request may have raced with the last reload
+	s.api.slots.CloseUnless(s.tokens.has) // every time: a request may have raced with the last reload
 }
 
 // Reload applies changes of the tokens and the certificate immediately.

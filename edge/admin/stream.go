@@ -12,58 +12,54 @@ import (
 )
 
 const (
-	// eventKeepAlive is how often a comment shows that a silent stream lives.
+	// eventKeepAlive is the interval of keepalive comments in a stream.
 	eventKeepAlive = 15 * time.Second
 	// eventBatch is how many events are written at once.
 	eventBatch = 64
 	// listedEvents is how many events a list has at most.
 	listedEvents = 1000
-	// maxReaders bounds the open streams, well below the connections.
-	maxReaders = 64
+	// maxSubscribers limits the open streams. It is far below the connection limit.
+	maxSubscribers = 64
 )
 
-// getEvents answers with server-sent events until the reader goes away or this server
-// shuts down. Who accepts nothing but JSON gets the latest events as a list.
-func (s *Server) getEvents(w http.ResponseWriter, c *call) error {
+// getEvents streams server-sent events until the client disconnects or the server shuts down. A
+// client that only accepts JSON gets the latest events as a list.
+func (s *Server) getEvents(r *request) (any, error) {
 	events := s.opts.Events
-	if c.Header.Get("Accept") == api.ContentTypeJSON {
-		s.replyJSON(w, http.StatusOK, api.Events{Events: events.latest(listedEvents)})
-		return nil
+	if r.Header.Get("Accept") == api.ContentTypeJSON {
+		return api.Events{Events: events.latest(listedEvents)}, nil
 	}
-	w.Header().Set("Content-Type", api.ContentTypeEvents)
-	if c.Method == http.MethodHead {
-		w.WriteHeader(http.StatusOK)
-		return nil
+	r.response.header.Set("Content-Type", api.ContentTypeEvents)
+	if r.Method == http.MethodHead {
+		return nil, nil
 	}
-	if events.readers.Add(1) > maxReaders {
-		events.readers.Add(-1)
-		return problem(http.StatusServiceUnavailable, api.ProblemSubscribers, "Too Many Readers",
-			fmt.Sprintf("%d streams of events are open, and no more are allowed", maxReaders))
+	if events.subscribers.Add(1) > maxSubscribers {
+		events.subscribers.Add(-1)
+		return nil, problem(http.StatusServiceUnavailable, api.ProblemSubscribers, "Too Many Subscribers",
+			fmt.Sprintf("%d event streams are open, which is the limit", maxSubscribers))
 	}
 	stream := &eventStream{
-		events: events, gone: c.Context().Done(), stopping: s.stopping, keepAlive: time.NewTicker(s.keepAlive),
-		place: events.last(),
-		first: []byte("retry: 1000\n\n"), // a browser that lost the stream tries again after a second
+		events: events, gone: r.Context().Done(), stopping: s.stopping, keepAlive: time.NewTicker(s.keepAlive),
+		cursor: events.last(),
+		first:  []byte("retry: 1000\n\n"), // a browser that lost the stream tries again after a second
 	}
-	if id := c.Header.Get("Last-Event-ID"); id != "" {
-		if place, ok := events.resume(id); ok {
-			stream.place = place
+	if id := r.Header.Get("Last-Event-ID"); id != "" {
+		if cursor, ok := events.resume(id); ok {
+			stream.cursor = cursor
 		} else {
-			missed := events.missedEvent(stream.place, "the edge has restarted since that event: read the state again")
+			missed := events.missedEvent(stream.cursor, "the edge has restarted since that event: read the state again")
 			stream.first = appendEvent(stream.first, &missed)
 		}
 	}
-	w.WriteHeader(http.StatusOK)
-	c.stream = stream
-	return nil
+	return stream, nil
 }
 
-// eventStream is the response to one reader of events.
+// eventStream is the response to one subscriber.
 type eventStream struct {
 	events         *Events
 	gone, stopping <-chan struct{} // closed when the reader has gone, or the server stops
 	keepAlive      *time.Ticker    // nil once the stream is closed
-	place          uint64          // of the last event that was sent
+	cursor         uint64          // of the last event that was sent
 	first          []byte          // sent before any event; nil: sent
 }
 
@@ -76,8 +72,8 @@ func (s *eventStream) Next() ([]byte, error) {
 		return first, nil
 	}
 	for {
-		batch, place, news := s.events.after(s.place, eventBatch)
-		if s.place = place; len(batch) > 0 {
+		batch, cursor, published := s.events.after(s.cursor, eventBatch)
+		if s.cursor = cursor; len(batch) > 0 {
 			var text []byte
 			for n := range batch {
 				text = appendEvent(text, &batch[n])
@@ -89,7 +85,7 @@ func (s *eventStream) Next() ([]byte, error) {
 			return nil, io.EOF
 		case <-s.stopping:
 			return nil, io.EOF
-		case <-news:
+		case <-published:
 		case <-s.keepAlive.C:
 			return []byte(": alive\n\n"), nil
 		}
@@ -97,10 +93,7 @@ func (s *eventStream) Next() ([]byte, error) {
 }
 
 func appendEvent(text []byte, event *api.Event) []byte {
-	data, err := json.Marshal(event)
-	if err != nil { // plain structs and text always encode
-		return text
-	}
+	data, _ := json.Marshal(event) // an event always encodes
 	return fmt.Appendf(text, "id: %s\nevent: %s\ndata: %s\n\n", event.ID, event.Type, data)
 }
 
@@ -115,7 +108,7 @@ func (s *eventStream) Close() error {
 	if s.keepAlive != nil {
 		s.keepAlive.Stop()
 		s.keepAlive = nil
-		s.events.readers.Add(-1)
+		s.events.subscribers.Add(-1)
 	}
 	return nil
 }

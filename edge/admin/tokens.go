@@ -16,8 +16,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Bounds of a tokens file. A token of 16 characters can be as strong as 96
-// bits; what is shorter is a password.
+// Limits of a tokens file. 16 characters can hold 96 random bits.
 const (
 	minToken      = 16
 	maxToken      = 512
@@ -30,7 +29,7 @@ type tokens struct {
 	path    string
 	log     *slog.Logger
 	current atomic.Pointer[[]token]
-	read    []byte // what was read last; of New, then under Server.reloading
+	read    []byte // the last content, nil if unreadable; guarded by Server.reloading
 }
 
 // token is kept as its hash, so that comparing takes as long for any guess.
@@ -49,38 +48,34 @@ type role struct {
 
 func openTokens(path string, log *slog.Logger) (*tokens, error) {
 	t := &tokens{path: path, log: log}
-	data, err := t.readFile()
-	if err != nil {
-		return nil, err
-	}
-	list, err := parseTokens(data)
-	if err != nil {
-		return nil, fmt.Errorf("tokens file %s: %w", path, err)
-	}
-	t.read = data
-	t.current.Store(&list)
-	return t, nil
+	_, err := t.load()
+	return t, err
 }
 
-// reload takes what has changed. A file that is gone or ill-formed leaves the
-// tokens as they were: locking every operator out helps nobody.
+// reload applies a changed file. If it is missing or invalid, the previous tokens stay, so that
+// operators are not locked out.
 func (t *tokens) reload() {
-	data, err := t.readFile()
-	if err != nil || bytes.Equal(data, t.read) {
-		if err != nil && t.read != nil {
-			t.read = nil // told once
-			t.log.Error("tokens are not reloaded", "error", err)
-		}
-		return
+	switch changed, err := t.load(); {
+	case changed && err != nil:
+		t.log.Error("tokens file rejected, keeping the previous tokens", "file", t.path, "error", err)
+	case changed:
+		t.log.Info("tokens reloaded", "file", t.path, "tokens", len(*t.current.Load()))
 	}
-	t.read = data
+}
+
+// load reads the file, and reports whether it differs from the last time.
+func (t *tokens) load() (changed bool, err error) {
+	data, err := t.readFile()
+	changed = !bytes.Equal(data, t.read) || (data == nil) != (t.read == nil)
+	if t.read = data; err != nil || !changed {
+		return changed, err
+	}
 	list, err := parseTokens(data)
 	if err != nil {
-		t.log.Error("tokens are not reloaded", "file", t.path, "error", err)
-		return
+		return true, fmt.Errorf("tokens file %s: %w", t.path, err)
 	}
 	t.current.Store(&list)
-	t.log.Info("tokens reloaded", "file", t.path, "tokens", len(list))
+	return true, nil
 }
 
 func (t *tokens) readFile() ([]byte, error) {
@@ -95,15 +90,15 @@ func (t *tokens) readFile() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tokens file: %w", err)
 	}
-	// Mounted secrets often are readable by all, so it is no error. deploy/systemd has root
-	// own the file and the edge read it by its group.
+	// Only a warning, because mounted secrets are often world-readable. In deploy/systemd, root
+	// owns the file and the edge reads it through its group.
 	if mode := info.Mode().Perm(); mode&0o007 != 0 && t.read == nil {
-		t.log.Warn("tokens file can be read by others", "file", t.path, "mode", mode.String(), "better", "0640, with the edge's group")
+		t.log.Warn("tokens file can be read by others", "file", t.path, "mode", mode.String(), "recommended_mode", "0640, with the edge's group")
 	}
 	return data, nil
 }
 
-// parseTokens never names a token in an error: errors are logged.
+// parseTokens parses a tokens file. Its errors are logged, so they never contain a token.
 func parseTokens(data []byte) ([]token, error) {
 	var list []token
 	seen := make(map[[sha256.Size]byte]int)
@@ -118,7 +113,7 @@ func parseTokens(data []byte) ([]token, error) {
 			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 		text := words[len(words)-1]
-		if !validToken(text) {
+		if len(text) < minToken || len(text) > maxToken || !isVisible(text) {
 			return nil, fmt.Errorf("line %d: token of %d bytes, allowed %d to %d printable ASCII characters", number, len(text), minToken, maxToken)
 		}
 		whole := sha256.Sum256([]byte(strings.Join(words, " ")))
@@ -156,19 +151,7 @@ func parseRole(words []string) (role, error) {
 	return role{write: true, services: services}, nil
 }
 
-func validToken(text string) bool {
-	if len(text) < minToken || len(text) > maxToken {
-		return false
-	}
-	for i := range len(text) {
-		if text[i] <= ' ' || text[i] > '~' {
-			return false
-		}
-	}
-	return true
-}
-
-// find looks a token up in constant time: hashes are compared, and all of them.
+// find looks a token up in constant time, by comparing all hashes.
 func (t *tokens) find(text string) (found token, ok bool) {
 	hash := sha256.Sum256([]byte(text))
 	for _, one := range *t.current.Load() {
@@ -179,11 +162,10 @@ func (t *tokens) find(text string) (found token, ok bool) {
 	return found, ok
 }
 
-// has reports whether there still is a token with its role, by its line.
+// has reports whether a token still exists with the same role. line is its field of that name.
 func (t *tokens) has(line string) bool {
 	return slices.ContainsFunc(*t.current.Load(), func(one token) bool { return one.line == line })
 }
 
-// name is how a token appears in the audit: enough to tell tokens apart, and
-// no help in finding one.
+// name returns a short hash that identifies the token in logs without revealing it.
 func (t token) name() string { return "token " + hex.EncodeToString(t.hash[:4]) }

@@ -8,23 +8,23 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// warnings returns what is likely to keep requests from a registered instance, as sentences.
-// The cause often is a mistyped name, but edges and documents may also come later.
+// warnings returns reasons why a registered instance is likely to get no requests. They are not
+// errors: a name may be mistyped, but the edge or document may also be added later.
 func (s *Server) warnings(i *federation.Instance) (list []string) {
 	snap, _, err := s.view()
 	if err != nil {
 		return nil
 	}
-	zones, elsewhere := []string{s.opts.Self.Zone}, false
+	zones, remoteEdges := []string{s.opts.Self.Zone}, false
 	for _, e := range snap.Edges {
 		zones = append(zones, e.Zone)
-		elsewhere = elsewhere || e.Data != "" && !onLoopback(e.Data)
+		remoteEdges = remoteEdges || e.Data != "" && !onLoopback(e.Data)
 	}
 	if !slices.Contains(zones, i.Zone) {
 		slices.Sort(zones)
 		list = append(list, "no edge runs in zone "+i.Zone+", only in "+strings.Join(slices.Compact(zones), ", ")+"; is the zone right?")
 	}
-	if elsewhere && onLoopback(i.Address) {
+	if remoteEdges && onLoopback(i.Address) {
 		list = append(list, "edges on other machines cannot reach the loopback address "+i.Address+"; register one that they can reach")
 	}
 	if reason := s.unselected(i); reason != "" {

@@ -10,17 +10,16 @@ import (
 )
 
 const (
-	// writesPerSecond is what a service may write to etcd in the long run. A write counts once, and
-	// once more for each KB. So the history of a service takes up to 50 MB for each edge, at the
-	// default of etcd.compaction_retention, and 30 MB more after a pause.
+	// writesPerSecond is the sustained rate at which a service may write to etcd. A write costs 1,
+	// plus 1 per KB. With the default etcd.compaction_retention, the history of a service
+	// therefore takes up to 50 MB per edge, and 30 MB more after a burst.
 	writesPerSecond = 50
-	// minWriteBurst is more than one write can count.
+	// minWriteBurst exceeds the cost of the largest write.
 	minWriteBurst = 100
 )
 
-// writeLimits bound what the tokens for single services write to etcd, or one of them could fill
-// it by changing the same instances again and again. edge/filter/ratelimit does not fit: it counts all
-// requests alike.
+// writeLimits keeps tokens with the role register from filling etcd with changes. It does not use
+// edge/ratelimit, where all requests cost the same.
 type writeLimits struct {
 	burst int
 
@@ -28,7 +27,7 @@ type writeLimits struct {
 	services map[string]*rate.Limiter // mu; only those that tokens name
 }
 
-// allow returns a problem if a service has written too much to write size bytes more.
+// allow returns a problem if writing size bytes would exceed the service's limit.
 func (l *writeLimits) allow(service string, size int) error {
 	l.mu.Lock()
 	limit := l.services[service]

@@ -34,7 +34,7 @@ const (
 // TestBrowser: a web page must not reach an API without tokens, people and
 // programs must.
 func TestBrowser(t *testing.T) {
-	r := newRig(t, func(o *Options) { o.Hosts = []string{"edge.internal"} })
+	r := newRig(t, nil)
 	own := r.Address().String()
 	_, port, err := net.SplitHostPort(own)
 	if err != nil {
@@ -51,7 +51,6 @@ func TestBrowser(t *testing.T) {
 		"another loopback":       {[]string{"Host", "127.0.0.2:" + port}, true},
 		"IPv6":                   {[]string{"Host", "[::1]:" + port}, true},
 		"IPv6 without port":      {[]string{"Host", "[::1]"}, true},
-		"a configured name":      {[]string{"Host", "edge.internal:" + port}, true},
 		"its own page":           {[]string{"Origin", "http://" + own, "Sec-Fetch-Site", "same-origin"}, true},
 		"typed by a person":      {[]string{"Sec-Fetch-Site", "none"}, true},
 		"DNS rebinding":          {[]string{"Host", "evil.example:" + port}, false},

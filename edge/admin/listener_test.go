@@ -166,8 +166,8 @@ func TestOneClientCannotTakeAllConnections(t *testing.T) {
 	if status := s.callOn(instance, http.MethodPost, heartbeat1); status != http.StatusOK {
 		t.Errorf("a heartbeat is answered with %d", status)
 	}
-	if s.api.refused() == 0 || s.health.refused() == 0 {
-		t.Errorf("%d and %d connections are counted as refused", s.api.refused(), s.health.refused())
+	if s.api.rejected() == 0 || s.health.rejected() == 0 {
+		t.Errorf("%d and %d connections are counted as refused", s.api.rejected(), s.health.rejected())
 	}
 }
 
@@ -227,7 +227,7 @@ func TestFloodDisturbsNobody(t *testing.T) {
 		})
 	}
 	eventually(t, func() error {
-		if s.api.refused() == 0 || s.health.refused() == 0 {
+		if s.api.rejected() == 0 || s.health.rejected() == 0 {
 			return errors.New("no connection was refused yet")
 		}
 		return nil
