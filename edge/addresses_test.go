@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
+	"github.com/grayfed/grayfed/edge/addressguard"
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
@@ -107,7 +108,7 @@ func TestNothingReachesTheFederationItself(t *testing.T) {
 			addresses = append(addresses, host+":"+port)
 		}
 	}
-	machine, err := machineAddresses()
+	machine, err := addressguard.MachineAddresses()
 	if err != nil {
 		t.Fatal(err)
 	}

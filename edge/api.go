@@ -2,10 +2,7 @@ package edge
 
 import (
 	"context"
-	"slices"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/edge/admin"
 	"github.com/grayfed/grayfed/edge/api"
@@ -15,7 +12,7 @@ import (
 )
 
 // openAdmin binds the HTTP API.
-func (e *Edge) openAdmin(ctx context.Context, reg *prometheus.Registry) error {
+func (e *Edge) openAdmin(ctx context.Context) error {
 	c := e.bootstrap.Admin
 	var err error
 	e.admin, err = admin.New(admin.Options{
@@ -36,10 +33,10 @@ func (e *Edge) openAdmin(ctx context.Context, reg *prometheus.Registry) error {
 		Failover:         failoverStatus{e},
 		Events:           e.events,
 		Ready:            e.notReady,
-		Gatherer:         reg,
-		Registerer:       reg,
+		Gatherer:         e.metrics,
+		Registerer:       e.metrics,
 		Log:              e.log,
-		OnPanic:          e.panics.of("admin"),
+		OnPanic:          e.onPanic("admin"),
 	})
 	if err != nil {
 		return err
@@ -75,19 +72,19 @@ func (s status) Registry() api.Registry {
 }
 
 func (s status) Documents() api.Documents {
-	state := s.edge.config.Load()
-	d := api.Documents{Hash: state.documents.Hash, AppliedAt: state.applied}
-	if state.problem != nil {
-		d.Error = state.problem.Error()
+	state := s.edge.config.Documents()
+	d := api.Documents{Hash: state.Hash, AppliedAt: state.Applied}
+	if state.Problem != nil {
+		d.Error = state.Problem.Error()
 	}
-	for _, warning := range state.documents.Warnings {
+	for _, warning := range state.Warnings {
 		d.Warnings = append(d.Warnings, warning.String())
 	}
 	return d
 }
 
 func (s status) SettingsError() string {
-	if problem := s.edge.settings.Load().problem; problem != nil {
+	if problem := s.edge.config.Settings().Problem; problem != nil {
 		return problem.Error()
 	}
 	return ""
@@ -95,12 +92,8 @@ func (s status) SettingsError() string {
 
 // certificates are those that the listeners show.
 func (e *Edge) certificates() []api.Certificate {
-	stores := slices.Clip(e.data.stores)
-	if e.peer.store != nil {
-		stores = append(stores, e.peer.store)
-	}
 	var list []api.Certificate
-	for _, store := range stores {
+	for _, store := range e.data.stores {
 		for _, c := range store.Status() {
 			list = append(list, api.Certificate{Listener: store.Name(), File: c.CertFile, NotAfter: c.NotAfter, Error: c.Rejected})
 		}
@@ -113,12 +106,12 @@ type documents struct{ edge *Edge }
 
 var _ admin.Documents = documents{}
 
-func (d documents) Services() []*federation.Service { return d.edge.config.Load().documents.Services }
+func (d documents) Services() []*federation.Service { return d.edge.config.Documents().Services }
 
-func (d documents) Releases() []*federation.Release { return d.edge.config.Load().documents.Releases }
+func (d documents) Releases() []*federation.Release { return d.edge.config.Documents().Releases }
 
 func (d documents) Routes() api.Routes {
-	docs := d.edge.config.Load().documents
+	docs := d.edge.config.Documents()
 	all := api.Routes{Config: docs.Hash, Routes: make([]api.Route, 0, len(docs.Routes))}
 	for n := range docs.Routes {
 		all.Routes = append(all.Routes, apiRoute(&docs.Routes[n]))
@@ -189,13 +182,4 @@ func (e *Edge) edgeEvent(edge federation.Edge, lasted time.Duration) {
 		e.log.Info("edge alive", facts...)
 	}
 	e.events.Publish(api.Event{Type: api.EventEdge, Time: e.now().UTC(), Edge: edge.ID, Zone: edge.Zone, Status: string(edge.Status)})
-}
-
-// configEvent reports that documents were applied or rejected.
-func (e *Edge) configEvent(hash string, problem error) {
-	told := api.Event{Type: api.EventDocumentsApplied, Time: e.now().UTC(), Detail: hash}
-	if problem != nil {
-		told.Type, told.Detail = api.EventDocumentsRejected, config.Summary(problem)
-	}
-	e.events.Publish(told)
 }

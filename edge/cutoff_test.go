@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
@@ -177,29 +176,5 @@ func TestIsolatedEdge(t *testing.T) {
 	})
 	if strings.Contains(b.log.String(), `"msg":"instance changed"`) {
 		t.Error("the log says that somebody has asked for it")
-	}
-}
-
-// TestIsIsolated: other edges may have taken over instances only if there are some.
-func TestIsIsolated(t *testing.T) {
-	for _, c := range []struct {
-		others []federation.EdgeStatus
-		want   bool
-	}{
-		{nil, false},
-		{[]federation.EdgeStatus{federation.EdgeDead, federation.EdgeAlive}, false},
-		{[]federation.EdgeStatus{federation.EdgeSuspect}, false},
-		{[]federation.EdgeStatus{federation.EdgeLeft}, false},
-		{[]federation.EdgeStatus{federation.EdgeDead, federation.EdgeLeft}, true},
-		{[]federation.EdgeStatus{federation.EdgeUnknown}, true}, // it was registered before this edge started
-	} {
-		e := &Edge{self: federation.Edge{ID: "e0"}, members: newPeers("e0", time.Now, func(federation.Edge, bool) {})}
-		e.members.hear(federation.Edge{ID: "e0", Status: federation.EdgeAlive})
-		for n, status := range c.others {
-			e.members.hear(federation.Edge{ID: fmt.Sprintf("e%d", n+1), Status: status})
-		}
-		if got := e.isIsolated(); got != c.want {
-			t.Errorf("others are %q: %v", c.others, got)
-		}
 	}
 }

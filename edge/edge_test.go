@@ -271,10 +271,10 @@ func TestIncarnationsGrow(t *testing.T) {
 	if err != nil || next != 5001 || !slices.Equal(earlier, []uint64{5000}) {
 		t.Errorf("after the clock was set back: %d after %v, %v", next, earlier, err)
 	}
-	for n := range 2 * keptLives {
+	for n := range 2 * keptIncarnations {
 		next, earlier, err = nextIncarnation(dir, time.UnixMilli(int64(6000+n)))
 	}
-	if err != nil || next != 6000+2*keptLives-1 || len(earlier) != keptLives || earlier[0] != next-1 || earlier[keptLives-1] != next-keptLives {
+	if err != nil || next != 6000+2*keptIncarnations-1 || len(earlier) != keptIncarnations || earlier[0] != next-1 || earlier[keptIncarnations-1] != next-keptIncarnations {
 		t.Errorf("after many lives: %d after %v, %v", next, earlier, err)
 	}
 	for _, broken := range []string{"50x\n", "5000\n\n"} {

@@ -54,7 +54,7 @@ func (r *running) srv() (map[string]int, error) {
 	query.SetQuestion("_http._tcp.gateway."+testDomain+".", wire.TypeSRV)
 	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	defer cancel()
-	answer, _, err := (&wire.Client{Net: "tcp", Timeout: patience}).ExchangeContext(ctx, query, r.edge.failover.server.Address().String())
+	answer, _, err := (&wire.Client{Net: "tcp", Timeout: patience}).ExchangeContext(ctx, query, r.edge.dnsServer.Address().String())
 	if err != nil {
 		return nil, err
 	}
@@ -98,11 +98,11 @@ func TestEntryOnceReady(t *testing.T) {
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = e.failover.run(ctx) })
+	running.Go(func() { _ = e.failover.Run(ctx) })
 	state := func(want federation.EntryState, answered int) func() error {
 		return func() error {
-			if p := e.failover.picture(); p.decision.State != want || len(p.shares) != answered || p.since.IsZero() {
-				return fmt.Errorf("it is %s, and DNS answers %v", p.decision.State, p.shares)
+			if p := e.failover.Snapshot(); p.Decision.State != want || len(p.Shares) != answered || p.Since.IsZero() {
+				return fmt.Errorf("it is %s, and DNS answers %v", p.Decision.State, p.Shares)
 			}
 			return nil
 		}
@@ -223,13 +223,13 @@ func TestWeightFollowsCapacity(t *testing.T) {
 	one.instance("a", "v1")
 	b := one.instance("b", "v1")
 	eventually(t, "the capacity is seen", func() error {
-		if p := one.edge.failover.picture(); !p.decision.InService || p.healthy != oneService {
-			return fmt.Errorf("in %t with %d of %d", p.decision.InService, p.healthy, p.capacity)
+		if p := one.edge.failover.Snapshot(); !p.Decision.InService || p.Usable != 1 {
+			return fmt.Errorf("in %t with %g of %g", p.Decision.InService, p.Usable, p.Capacity)
 		}
 		return nil
 	})
 	eventually(t, "both are in", two.answers(map[string]int{"203.0.113.1": 50, "203.0.113.2": 50}))
-	place := one.place()
+	place := one.eventCursor()
 	b.Close()
 	// Half of the capacity, 1.4 times over.
 	eventually(t, "less capacity, less weight", two.answers(map[string]int{"203.0.113.1": 35, "203.0.113.2": 50}))
@@ -245,16 +245,16 @@ func TestWeightFollowsCapacity(t *testing.T) {
 	eventually(t, "no capacity, no clients", two.answers(map[string]int{"203.0.113.2": 50}))
 	one.instance("c", "v1")
 	eventually(t, "it is back", two.answers(map[string]int{"203.0.113.1": 35, "203.0.113.2": 50}))
-	one.told(place, "the edge went out", func(e api.Event) bool {
+	one.awaitEvent(place, "the edge went out", func(e api.Event) bool {
 		return e.Type == api.EventFailover && e.Edge == "az1-edge" && e.Status == "out_of_service"
 	})
-	one.told(place, "the edge went in", func(e api.Event) bool {
+	one.awaitEvent(place, "the edge went in", func(e api.Event) bool {
 		return e.Type == api.EventFailover && e.Status == "in_service" && strings.Contains(e.Detail, "weight 35")
 	})
 }
 
-// place is where the edge's events are now.
-func (r *running) place() string {
+// eventCursor is where the edge's events are now.
+func (r *running) eventCursor() string {
 	r.t.Helper()
 	for missed, err := range r.api.Events(r.t.Context(), "no-1") { // of no run
 		if err != nil {
@@ -265,8 +265,8 @@ func (r *running) place() string {
 	return ""
 }
 
-// told waits for an event that came after a place.
-func (r *running) told(place, what string, is func(api.Event) bool) {
+// awaitEvent waits for an event that came after a place.
+func (r *running) awaitEvent(place, what string, is func(api.Event) bool) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
 	defer cancel()

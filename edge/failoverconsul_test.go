@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/failover"
 	"github.com/grayfed/grayfed/failover/consul/consultest"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -166,7 +164,7 @@ func TestDrainGoesOutFirst(t *testing.T) {
 		close(stopped)
 	}()
 	select {
-	case <-one.edge.failover.left:
+	case <-one.edge.failover.Left():
 	case <-time.After(patience):
 		t.Fatal("it does not know that it is out")
 	}
@@ -244,58 +242,6 @@ func TestConsulHoldsNothingUp(t *testing.T) {
 	e.stop()
 }
 
-// TestEdgesThatAreOutCountAlike: where nobody is in, every edge answers with all
-// primaries, each with its full weight, its own too, which is to climb from a
-// tenth.
-func TestEdgesThatAreOutCountAlike(t *testing.T) {
-	p := failoverSettings(t, "az1", "http://127.0.0.1:1")
-	e, err := New(t.Context(), Options{Bootstrap: p, Output: io.Discard})
-	if err != nil {
-		t.Fatal(err)
-	}
-	other := sightedEdge("az2-edge", 0)
-	e.members.hear(other)
-	e.failover.observe()
-	for _, c := range []struct {
-		decision failover.Decision
-		want     map[string]int
-	}{
-		{failover.Decision{State: federation.EntryWaiting, Weight: 5}, map[string]int{"az1-edge": 50, "az2-edge": 50}},
-		{failover.Decision{InService: true, State: federation.EntryInService, Weight: 5}, map[string]int{"az1-edge": 5}},
-	} {
-		e.failover.answer(picture{decision: c.decision})
-		got := make(map[string]int)
-		for _, share := range e.failover.picture().shares {
-			got[share.Edge] = share.Weight
-		}
-		if !maps.Equal(got, c.want) {
-			t.Errorf("%+v: answered %v, want %v", c.decision, got, c.want)
-		}
-	}
-	if err := e.opened.run(); err != nil {
-		t.Error(err)
-	}
-}
-
-// TestStartingEdgeSendsNobodyToItself: while it has no view of the federation, others may serve.
-// Later it is the last resort.
-func TestStartingEdgeSendsNobodyToItself(t *testing.T) {
-	e, err := New(t.Context(), Options{Bootstrap: failoverSettings(t, "az1", "http://127.0.0.1:1"), Output: io.Discard})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for ago, want := range map[time.Duration]int{0: 0, viewTimeout: 1} {
-		e.failover.started = time.Now().Add(-ago)
-		e.failover.answer(e.failover.picture())
-		if got := e.failover.picture().shares; len(got) != want {
-			t.Errorf("started %s ago: DNS answers %v", ago, got)
-		}
-	}
-	if err := e.opened.run(); err != nil {
-		t.Error(err)
-	}
-}
-
 // TestWhereConsulChecks: what the settings say, else the health listener, else
 // the admin listener.
 func TestWhereConsulChecks(t *testing.T) {
@@ -317,7 +263,7 @@ func TestWhereConsulChecks(t *testing.T) {
 		if health := e.admin.HealthAddress(); health != nil {
 			want = strings.Replace(want, "HEALTH", port(health), 1)
 		}
-		if got := e.failover.checkURL(); got != want {
+		if got := e.checkURL(); got != want {
 			t.Errorf("health listener %q, check_url %q: %s, want %s", c.health, c.url, got, want)
 		}
 		if err := e.opened.run(); err != nil {

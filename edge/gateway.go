@@ -1,21 +1,21 @@
 package edge
 
 import (
+	"context"
 	"fmt"
 	"strings"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/gateway"
+	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
 
-func (e *Edge) newGateway(reg prometheus.Registerer) error {
-	p := e.bootstrap
+func (e *Edge) newGateway(context.Context) error {
+	p, reg := e.bootstrap, e.metrics
 	rungs := make([]string, 0, route.RungCount)
 	for r := range route.RungCount {
 		rungs = append(rungs, route.Rung(r).String())
@@ -26,7 +26,7 @@ func (e *Edge) newGateway(reg prometheus.Registerer) error {
 	}
 	if p.Log.Access {
 		e.accessLog, err = observe.NewAccessLog(observe.AccessLogOptions{
-			Output: accessOutput{e.output}, Queue: p.Log.AccessQueue, Registerer: reg,
+			Output: logging.Blocking{Output: e.logs.Output}, Queue: p.Log.AccessQueue, Registerer: reg,
 		})
 		if err != nil {
 			return fmt.Errorf("open access log: %w", err)
@@ -51,10 +51,13 @@ func (e *Edge) newGateway(reg prometheus.Registerer) error {
 		AccessLog:      e.accessLog,
 		Registerer:     reg,
 		Log:            e.log,
-		OnPanic:        e.panics.of("gateway"),
+		OnPanic:        e.onPanic("gateway"),
 		OnZone:         e.zoneEvent,
 		PublishLoad:    func(key federation.Key, inFlight int64) { e.gossip.PublishLoad(key, inFlight) },
 	})
+	if err == nil {
+		e.opened.push("gateway", e.gateway.Close)
+	}
 	return err
 }
 

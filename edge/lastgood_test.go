@@ -125,7 +125,7 @@ func TestUnusableLastGoodDocuments(t *testing.T) {
 	if err := os.RemoveAll(kept); err != nil {
 		t.Fatal(err)
 	}
-	e.edge.retryLastGood()
+	_ = e.edge.config.SaveLastGood()
 	if _, err := config.ReadLastGood(kept); err != nil {
 		t.Errorf("not saved later on: %v", err)
 	}

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 )
 
-// stops are the named endings of what was started, run in reverse order: also
-// when assembling an edge fails half way.
-type stops struct {
-	list []namedStop
-}
+// stops is a stack of named functions that undo what was opened or started.
+type stops []namedStop
 
 type namedStop struct {
 	name string
@@ -19,23 +17,22 @@ type namedStop struct {
 }
 
 func (s *stops) push(name string, stop func() error) {
-	s.list = append(s.list, namedStop{name, stop})
+	*s = append(*s, namedStop{name, stop})
 }
 
-// run ends everything, latest first, and joins what went wrong.
+// run calls all functions, the latest first, and joins their errors.
 func (s *stops) run() error {
 	var errs []error
-	for i := len(s.list) - 1; i >= 0; i-- {
-		if err := s.list[i].stop(); err != nil {
-			errs = append(errs, fmt.Errorf("stop %s: %w", s.list[i].name, err))
+	for _, next := range slices.Backward(*s) {
+		if err := next.stop(); err != nil {
+			errs = append(errs, fmt.Errorf("stop %s: %w", next.name, err))
 		}
 	}
-	s.list = nil
+	*s = nil
 	return errors.Join(errs...)
 }
 
-// group runs the parts of an edge. When one of them ends with an error, failed
-// is cancelled with it as the cause.
+// group runs the components of an edge. The first error cancels failed and becomes its cause.
 type group struct {
 	failed context.Context
 	cancel context.CancelCauseFunc
@@ -46,11 +43,10 @@ func newGroup(ctx context.Context) *group {
 	return &group{failed: failed, cancel: cancel}
 }
 
-// start runs one part until the stop that it pushes is called. A part that ends
-// by itself without an error is done; one that ends with an error ends the
-// edge.
+// start runs a component and pushes the function that stops it. A component may return early. If it
+// returns an error, the edge stops.
 func (g *group) start(stops *stops, name string, run func(context.Context) error) {
-	// Not derived from the edge's context: parts end in order, not at once.
+	// Not derived from the edge's context, because components must stop in order.
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	var err error
@@ -63,8 +59,8 @@ func (g *group) start(stops *stops, name string, run func(context.Context) error
 	stops.push(name, func() error {
 		cancel()
 		wg.Wait()
-		if errors.Is(err, context.Canceled) || context.Cause(g.failed) != nil && errors.Is(context.Cause(g.failed), err) {
-			return nil // told to end, or told already as the cause
+		if errors.Is(err, context.Canceled) || errors.Is(context.Cause(g.failed), err) {
+			return nil // stopped on request, or already reported as the cause
 		}
 		return err
 	})

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -19,7 +17,7 @@ import (
 	"github.com/grayfed/grayfed/edge/listen"
 )
 
-// dataListeners is where clients connect: the listeners, and the codecs that they share.
+// dataListeners holds the listeners for clients and the codecs that they share.
 type dataListeners struct {
 	engine1   *http1.Engine
 	engine2   *http2.Engine
@@ -27,11 +25,11 @@ type dataListeners struct {
 	codec2    *http2.Server
 	redirects []*http1.Server // one for each listener that redirects
 	listeners []*listen.Listener
-	stores    []*certs.Store
+	stores    []*certs.Store // including that of the peer listener
 }
 
-// openData binds the listeners and makes the codecs behind them.
-func (e *Edge) openData(ctx context.Context, reg prometheus.Registerer) error {
+// openDataListeners binds the listeners and makes the codecs behind them.
+func (e *Edge) openDataListeners(ctx context.Context) error {
 	d := &e.data
 	var err error
 	if d.codec1, err = e.newHTTP1(pingHandler{e.gateway, e.notReady}); err != nil {
@@ -41,19 +39,19 @@ func (e *Edge) openData(ctx context.Context, reg prometheus.Registerer) error {
 		return err
 	}
 	for _, l := range e.bootstrap.DataListeners() {
-		if err := e.openListener(ctx, l, reg); err != nil {
+		if err := e.openListener(ctx, l); err != nil {
 			return fmt.Errorf("listener %s: %w", l.Name, err)
 		}
 	}
 	return nil
 }
 
-func (e *Edge) openListener(ctx context.Context, l config.Listener, reg prometheus.Registerer) error {
+func (e *Edge) openListener(ctx context.Context, l config.Listener) error {
 	d := &e.data
 	opts := listen.Options{
 		Name: l.Name, Address: l.Address, MaxConnections: l.MaxConnections,
 		HTTP1: d.codec1, ProxyFrom: l.ProxyFrom, HeadTimeout: e.bootstrap.Listen.Timeouts.ReadHeader,
-		Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
+		Registerer: e.metrics, Log: e.log, OnPanic: e.onPanic("listener"),
 	}
 	protocols := []string{"http/1.1"}
 	if l.HTTP2 {
@@ -73,11 +71,14 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener, reg promethe
 		opts.HTTP1, opts.HTTP2 = codec, nil
 	}
 	if l.TLS != nil {
-		store, err := certs.New(certsOptions(l, protocols, reg, e))
+		server := certs.Options{Name: l.Name, ClientCAFile: l.TLS.ClientCAFile, ClientAuth: certs.ClientAuth(l.TLS.ClientAuth), Protocols: protocols}
+		for _, c := range l.TLS.Certificates {
+			server.Pairs = append(server.Pairs, certs.Pair{CertFile: c.CertFile, KeyFile: c.KeyFile})
+		}
+		store, err := e.newTLSStore(server)
 		if err != nil {
 			return err
 		}
-		d.stores = append(d.stores, store)
 		opts.TLS = store.Config()
 	}
 	listener, err := listen.Open(ctx, opts)
@@ -89,20 +90,17 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener, reg promethe
 	return nil
 }
 
-func certsOptions(l config.Listener, protocols []string, reg prometheus.Registerer, e *Edge) certs.Options {
-	opts := certs.Options{
-		Name: l.Name, ClientCAFile: l.TLS.ClientCAFile, ClientAuth: certs.ClientAuth(l.TLS.ClientAuth),
-		Protocols: protocols, Registerer: reg, Log: e.log, Now: e.now,
+// rejected returns the number of connections that were closed because a listener was at its limit.
+func (d *dataListeners) rejected() (n uint64) {
+	for _, l := range d.listeners {
+		n += l.Stats().Rejected
 	}
-	for _, c := range l.TLS.Certificates {
-		opts.Pairs = append(opts.Pairs, certs.Pair{CertFile: c.CertFile, KeyFile: c.KeyFile})
-	}
-	return opts
+	return n
 }
 
 func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
 	l := e.bootstrap.Listen
-	server, err := http1.NewServer(http1.Options{
+	return http1.NewServer(http1.Options{
 		Handler:      handler,
 		Engine:       e.data.engine1,
 		HeadTimeout:  l.Timeouts.ReadHeader,
@@ -113,15 +111,11 @@ func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
 		MaxFields:    l.Limits.MaxHeaders,
 		MinBodyRate:  cmp.Or(l.Limits.MinBodyRate, -1),
 	})
-	if err != nil {
-		return nil, fmt.Errorf("http/1 codec: %w", err)
-	}
-	return server, nil
 }
 
 func (e *Edge) newHTTP2(handler exchange.Handler) (*http2.Server, error) {
 	l := e.bootstrap.Listen
-	server, err := http2.NewServer(http2.Options{
+	return http2.NewServer(http2.Options{
 		Handler:      handler,
 		Engine:       e.data.engine2,
 		HeadTimeout:  l.Timeouts.ReadHeader,
@@ -132,57 +126,44 @@ func (e *Edge) newHTTP2(handler exchange.Handler) (*http2.Server, error) {
 		MaxFields:    l.Limits.MaxHeaders,
 		MinBodyRate:  cmp.Or(l.Limits.MinBodyRate, -1),
 	})
-	if err != nil {
-		return nil, fmt.Errorf("http/2 codec: %w", err)
-	}
-	return server, nil
 }
 
-// mainListener is the one that other edges are told of.
+// mainListener returns the listener that is advertised to other edges.
 func (d *dataListeners) mainListener() *listen.Listener { return d.listeners[0] }
 
-// refused returns the number of connections that found no room at a listener.
-func (d *dataListeners) refused() uint64 {
-	refused := uint64(0)
-	for _, l := range d.listeners {
-		refused += l.Stats().Rejected
+// allListeners returns the data listeners and the peer listener.
+func (e *Edge) allListeners() []*listen.Listener {
+	if e.peer.listener == nil {
+		return e.data.listeners
 	}
-	return refused
+	return append(slices.Clip(e.data.listeners), e.peer.listener)
 }
 
-// viewTimeout is how long an edge that starts lets clients wait for its first
-// view of the federation. One kept from before is used after a second without
-// etcd.
+// viewTimeout is how long a starting edge waits for its first view of the federation. Without one
+// it can still serve upstreams that are URLs. A cached view is used after a second without etcd.
 const viewTimeout = 5 * time.Second
 
-// awaitView waits until requests can be decided on; false: ctx ended before.
-// An edge that has never seen the federation does not wait for ever: what its
-// routes say of upstreams by URL it can serve.
-func (e *Edge) awaitView(ctx context.Context) bool {
-	limit := time.NewTimer(viewTimeout)
-	defer limit.Stop()
+// awaitView waits for the first view, viewTimeout or the end of ctx.
+func (e *Edge) awaitView(ctx context.Context) (timedOut bool) {
 	select {
-	case <-ctx.Done():
-		return false
 	case <-e.hasView:
-	case <-limit.C:
-		e.log.Warn("edge takes requests without a view of the federation", "edge", e.self.ID, "reason", e.notReady())
+	case <-ctx.Done():
+	case <-time.After(viewTimeout):
+		return true
 	}
-	return true
+	return false
 }
 
-// serve accepts on all listeners, from the first view of the federation on,
-// until ctx ends, and returns when the requests that it has let in have ended or
-// been cut. Who connects before waits in the system's backlog: refused, or
-// answered that no instance is known, the request would be lost.
+// serve accepts connections until ctx ends, then drains them. Until the first view of the
+// federation, clients wait in the kernel's backlog, because their requests would otherwise fail.
 func (e *Edge) serve(ctx context.Context) error {
-	listeners := e.data.listeners
-	if e.peer.listener != nil {
-		listeners = append(slices.Clip(listeners), e.peer.listener)
-	}
+	listeners := e.allListeners()
 	ended := make(chan error, len(listeners))
 	waiting := 0
 	if e.awaitView(ctx) {
+		e.log.Warn("edge takes requests without a view of the federation", "edge", e.self.ID, "reason", e.notReady())
+	}
+	if ctx.Err() == nil {
 		for _, l := range listeners {
 			go func() { ended <- l.Run() }()
 		}

@@ -7,37 +7,26 @@ import (
 	"time"
 )
 
-// clockInterval is between two looks at the file of an offset clock.
+// clockInterval is how often an offset clock reads its file.
 const clockInterval = 100 * time.Millisecond
 
-// OffsetClock is the wall clock, set off by what a file says: a duration with a
-// sign, such as "+1h" or "-30s", that may change and be taken away at any time.
-// Without the file, or with anything else in it, the clock is right. It is how
-// drills let a clock leap; it is safe for concurrent use.
+// OffsetClock returns a wall clock that is shifted by the duration in a file, such as "+1h" or
+// "-30s". The file may change at any time. If it is missing or invalid, the offset is 0. Drills use
+// this to make a clock jump. The clock is safe for concurrent use.
 func OffsetClock(file string) func() time.Time {
 	var mu sync.Mutex
-	var looked time.Time     // guarded by mu
+	var lastRead time.Time   // guarded by mu
 	var offset time.Duration // guarded by mu
 	return func() time.Time {
 		now := time.Now()
 		mu.Lock()
 		defer mu.Unlock()
-		if now.Sub(looked) >= clockInterval {
-			looked, offset = now, readOffset(file)
+		if now.Sub(lastRead) >= clockInterval {
+			data, _ := os.ReadFile(file)
+			offset, _ = time.ParseDuration(strings.TrimSpace(string(data))) // 0 after an error
+			lastRead = now
 		}
-		// Without the monotonic reading, which a leap does not move.
+		// Round drops the monotonic reading, which a real jump would not move.
 		return now.Round(0).Add(offset)
 	}
-}
-
-func readOffset(file string) time.Duration {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return 0
-	}
-	offset, err := time.ParseDuration(strings.TrimSpace(string(data)))
-	if err != nil {
-		return 0
-	}
-	return offset
 }

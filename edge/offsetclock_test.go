@@ -53,7 +53,7 @@ func TestLeapingClock(t *testing.T) {
 	eventually(t, "in", isIn(t, e.api))
 	eventually(t, "served", e.wants("/users/1", "", "stable"))
 	for _, offset := range []string{"+10h", "-10h"} {
-		place := e.place()
+		place := e.eventCursor()
 		writeFile(t, file, offset)
 		d, err := time.ParseDuration(offset)
 		if err != nil {
@@ -67,21 +67,21 @@ func TestLeapingClock(t *testing.T) {
 			return nil
 		})
 		writeFile(t, p.Documents, strings.Replace(testDocuments, "explain: true", fmt.Sprintf("%q: 1", offset), 1))
-		e.told(place, "dated by the clock", func(e api.Event) bool { return e.Type == api.EventDocumentsRejected && leapt(e.Time) })
+		e.awaitEvent(place, "dated by the clock", func(e api.Event) bool { return e.Type == api.EventDocumentsRejected && leapt(e.Time) })
 		if err := e.wants("/users/1", "", "stable")(); err != nil {
 			t.Errorf("after %s: %v", offset, err)
 		}
 	}
 	for range 5 { // heartbeats since
-		seen := e.edge.failover.shown.Load()
+		seen := e.edge.failover.Snapshot()
 		eventually(t, "another heartbeat", func() error {
-			if e.edge.failover.shown.Load() == seen {
+			if e.edge.failover.Snapshot() == seen {
 				return fmt.Errorf("none")
 			}
 			return nil
 		})
 	}
-	if p := e.edge.failover.picture(); !p.decision.InService || p.turns != 1 {
-		t.Errorf("in %t after %d turns", p.decision.InService, p.turns)
+	if p := e.edge.failover.Snapshot(); !p.Decision.InService || p.Transitions != 1 {
+		t.Errorf("in %t after %d turns", p.Decision.InService, p.Transitions)
 	}
 }

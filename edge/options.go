@@ -3,7 +3,6 @@ package edge
 import (
 	"errors"
 	"io"
-	"log/slog"
 	"os"
 	"time"
 
@@ -14,22 +13,19 @@ import (
 type Options struct {
 	// Bootstrap is the settings of edge.yaml. Required.
 	Bootstrap *config.Bootstrap
-	// Version is the program's, for people.
+	// Version is the program's version, for logs and metrics.
 	Version string
-	// Output takes the access log and the process log. Required.
+	// Output receives the access log and the process log. Required.
 	Output io.Writer
-	// Now is the wall clock, for whatever has a date; nil: time.Now. Spans are
-	// measured by Go's monotonic clock, which no leap of the wall clock moves.
+	// Now is the wall clock, for dates. Durations use Go's monotonic clock. Defaults to time.Now.
 	Now func() time.Time
-	// Reload has the running edge read its configuration again at each value, and
-	// change what can change without a restart; nil: never.
+	// Reload makes the edge read its configuration again for each value. Optional.
 	Reload <-chan os.Signal
-	// OnPhase is told what the edge does from now on, and how long a stop may take; nil:
-	// nobody is.
+	// OnPhase is called when a phase begins. atMost is how long PhaseStopping may take. Optional.
 	OnPhase func(phase Phase, atMost time.Duration)
 }
 
-// Phase is a part of an edge's life.
+// Phase is a stage of an edge's lifecycle.
 type Phase string
 
 // After PhaseReloading comes PhaseReady again.
@@ -39,43 +35,16 @@ const (
 	PhaseStopping  Phase = "stopping"
 )
 
-func (o *Options) onPhase() func(Phase, time.Duration) {
-	if o.OnPhase != nil {
-		return o.OnPhase
-	}
-	return func(Phase, time.Duration) {}
-}
-
-func (o *Options) now() func() time.Time {
-	if o.Now != nil {
-		return o.Now
-	}
-	return time.Now
-}
-
+// validate also fills in the defaults.
 func (o *Options) validate() error {
 	if o.Bootstrap == nil || o.Output == nil {
-		return errors.New("an edge needs its settings and an output")
+		return errors.New("edge: Options.Bootstrap and Options.Output are required")
+	}
+	if o.OnPhase == nil {
+		o.OnPhase = func(Phase, time.Duration) {}
+	}
+	if o.Now == nil {
+		o.Now = time.Now
 	}
 	return o.Bootstrap.Validate()
-}
-
-// newLog returns the process log as the settings want it, its level, and what bounds it.
-func newLog(settings config.Log, out io.Writer) (*slog.Logger, *slog.LevelVar, *logLimit) {
-	level := new(slog.LevelVar)
-	level.Set(logLevel(settings))
-	options := &slog.HandlerOptions{Level: level}
-	var handler slog.Handler = slog.NewJSONHandler(out, options)
-	if settings.Format == "text" {
-		handler = slog.NewTextHandler(out, options)
-	}
-	limit := &logLimit{out: handler, messages: make(map[string]*messageCount)}
-	return slog.New(limitedHandler{handler, limit}), level, limit
-}
-
-func logLevel(settings config.Log) (level slog.Level) {
-	if err := level.UnmarshalText([]byte(settings.Level)); err != nil {
-		return slog.LevelInfo // validated; unreachable for read settings
-	}
-	return level
 }

@@ -1,12 +1,11 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/config"
@@ -18,59 +17,42 @@ import (
 )
 
 const (
-	// peerConnections bounds what other edges have open here: each has a few.
+	// peerConnections limits the connections from other edges. Each edge needs a few.
 	peerConnections = 10_000
-	// peerPatience is how much longer this edge waits for another one than it
-	// waits for clients: who sends a request is to end it.
-	peerPatience = 5 * time.Second
+	// peerTimeoutMargin is added to the timeouts for clients, so that the sending edge times out
+	// first.
+	peerTimeoutMargin = 5 * time.Second
 	// peerStreamWindow fits a round trip between regions.
 	peerStreamWindow = 256 << 10
-	// peerHead and peerFields are what edges may be set to take from clients,
-	// with room for what they add: whatever this one takes itself. A head beyond
-	// the codec's bounds ends the connection, and with it what others have sent.
-	peerHead   = 1 << 20
-	peerFields = 2 * 1000
-	// peerPing and peerPingTimeout find connections that a network swallows: all
-	// requests to an edge share a few, and nothing else would tell.
+	// The header limits cover the highest limits that another edge can have for its clients, plus
+	// the fields that it adds. Exceeding them closes the connection with all its requests.
+	peerMaxHeaderBytes = 1 << 20
+	peerMaxHeaders     = 2 * 1000
+	// Pings detect connections whose packets are dropped. All requests to an edge share a few.
 	peerPing        = 500 * time.Millisecond
 	peerPingTimeout = time.Second
 )
 
-// peerListener is the way between this edge and others: nil parts where the settings
-// have none.
+// peerListener connects this edge with others. Its fields are nil without peer.address.
 type peerListener struct {
 	tls      *certs.Client
-	store    *certs.Store
 	codec    *http2.Server
 	listener *listen.Listener
 }
 
-// newPeerTLS reads what other edges are verified with, and what they are shown.
-func (e *Edge) newPeerTLS(reg prometheus.Registerer) error {
-	t := e.bootstrap.Peer.TLS
-	if e.bootstrap.Peer.Address == "" {
-		return nil
-	}
-	var err error
-	e.peer.tls, err = certs.NewClient(certs.ClientOptions{
-		Name: "peers", CAFile: t.CAFile, Pair: certs.Pair{CertFile: t.CertFile, KeyFile: t.KeyFile},
-		Registerer: reg, Log: e.log, Now: e.now,
-	})
-	return err
-}
-
-// openPeers binds the listener for other edges. Nobody gets past its handshake
-// without a certificate of an edge.
-func (e *Edge) openPeers(ctx context.Context, reg prometheus.Registerer) error {
+// openPeerListener binds the listener for other edges, which requires an edge's certificate.
+func (e *Edge) openPeerListener(ctx context.Context) (err error) {
 	p := e.bootstrap.Peer
 	if p.Address == "" {
 		return nil
 	}
-	var err error
-	e.peer.store, err = certs.New(certs.Options{
-		Name: "peer", Pairs: []certs.Pair{{CertFile: p.TLS.CertFile, KeyFile: p.TLS.KeyFile}},
+	pair := certs.Pair{CertFile: p.TLS.CertFile, KeyFile: p.TLS.KeyFile}
+	if e.peer.tls, err = e.newTLSClient(certs.ClientOptions{Name: "peers", CAFile: p.TLS.CAFile, Pair: pair}); err != nil {
+		return err
+	}
+	store, err := e.newTLSStore(certs.Options{
+		Name: "peer", Pairs: []certs.Pair{pair},
 		ClientCAFile: p.TLS.CAFile, ClientAuth: certs.ClientAuthRequire, Protocols: []string{"h2"},
-		Registerer: reg, Log: e.log, Now: e.now,
 	})
 	if err != nil {
 		return err
@@ -78,75 +60,60 @@ func (e *Edge) openPeers(ctx context.Context, reg prometheus.Registerer) error {
 	if e.peer.codec, err = http2.NewServer(e.peerCodec()); err != nil {
 		return fmt.Errorf("http/2 codec for other edges: %w", err)
 	}
-	places := listen.NewSlots(peerConnections, true)
+	slots := listen.NewSlots(peerConnections, true)
 	e.peer.listener, err = listen.Open(ctx, listen.Options{
-		Name: "peer", Address: p.Address, MaxConnections: 2 * peerConnections, Gate: places,
-		HTTP1: noHTTP1{}, HTTP2: certified{e.peer.codec, places}, TLS: e.peer.store.Config(),
-		HeadTimeout: e.bootstrap.Listen.Timeouts.ReadHeader, Registerer: reg, Log: e.log, OnPanic: e.panics.of("listener"),
+		Name: "peer", Address: p.Address, MaxConnections: 2 * peerConnections, Gate: slots,
+		HTTP1: noHTTP1{}, HTTP2: authenticated{e.peer.codec, slots}, TLS: store.Config(),
+		HeadTimeout: e.bootstrap.Listen.Timeouts.ReadHeader, Registerer: e.metrics, Log: e.log, OnPanic: e.onPanic("listener"),
 	})
 	if err != nil {
-		return fmt.Errorf("listener for other edges: %w", err)
+		return fmt.Errorf("peer listener: %w", err)
 	}
-	e.opened.push("listener for other edges", e.peer.listener.Close)
-	e.self.Peer = peerAddress(p, e.peer.listener.Address())
+	e.opened.push("peer listener", e.peer.listener.Close)
+	e.self.Peer = cmp.Or(p.Advertise, e.peer.listener.Address().String())
 	return nil
 }
 
-// peerCodec takes whatever another edge has taken, with what it adds.
+// peerCodec returns options that accept every request that another edge has accepted.
 func (e *Edge) peerCodec() http2.Options {
 	t := e.bootstrap.Listen.Timeouts
 	return http2.Options{
 		Handler: e.gateway.PeerHandler(), Engine: e.data.engine2, Gateway: true,
-		HeadTimeout: t.ReadHeader, BodyTimeout: t.Body + peerPatience, WriteTimeout: t.Write + peerPatience, IdleTimeout: t.Idle,
+		HeadTimeout: t.ReadHeader, BodyTimeout: t.Body + peerTimeoutMargin, WriteTimeout: t.Write + peerTimeoutMargin, IdleTimeout: t.Idle,
 		MaxStreams: 1024, StreamWindow: peerStreamWindow,
-		MaxHeadBytes: peerHead, MaxTargetBytes: peerHead, MaxFields: peerFields,
-		MinBodyRate: -1, // the edge that has the client sees to it
+		MaxHeadBytes: peerMaxHeaderBytes, MaxTargetBytes: peerMaxHeaderBytes, MaxFields: peerMaxHeaders,
+		MinBodyRate: -1, // enforced by the client's edge
 	}
 }
 
-// certified serves connections whose client has shown a certificate. They do not compete
-// with those of others any more.
-type certified struct {
-	codec  listen.Codec
-	places *listen.Slots
+// authenticated serves connections whose client has shown a certificate. They no longer compete for
+// slots with anonymous connections.
+type authenticated struct {
+	codec listen.Codec
+	slots *listen.Slots
 }
 
-var _ listen.Codec = certified{}
-
-// ServeConn implements [listen.Codec].
-func (c certified) ServeConn(conn net.Conn, info exchange.Conn) {
-	if !c.places.Authenticate(info.ID, info.TLS.PeerCertificates[0].SerialNumber.String()) {
-		_ = conn.Close() // the other edge has more than its part
+func (c authenticated) ServeConn(conn net.Conn, info exchange.Conn) {
+	if !c.slots.Authenticate(info.ID, info.TLS.PeerCertificates[0].SerialNumber.String()) {
+		_ = conn.Close() // the other edge exceeds its share of the slots
 		return
 	}
 	c.codec.ServeConn(conn, info)
 }
 
-// peerAddress is where other edges reach the listener.
-func peerAddress(p config.Peer, bound net.Addr) string {
-	if p.Advertise != "" {
-		return p.Advertise
-	}
-	return bound.String()
-}
-
-// noHTTP1 refuses what agreed on no protocol: edges speak HTTP/2.
+// noHTTP1 closes connections that did not negotiate HTTP/2.
 type noHTTP1 struct{}
 
-var _ listen.Codec = noHTTP1{}
-
-// ServeConn implements [listen.Codec].
 func (noHTTP1) ServeConn(conn net.Conn, _ exchange.Conn) {
-	_ = conn.Close() // it has nothing to lose
+	_ = conn.Close()
 }
 
-// throughPeers reports whether endpoints of a zone are reached through its
-// edges.
+// throughPeers reports whether a zone's endpoints are reached through its edges.
 func (e *Edge) throughPeers(zone string) bool {
 	return e.bootstrap.ReachOf(zone) == config.ReachGateway
 }
 
-// newPeer carries requests to another edge, whatever endpoints they are for.
+// newPeer returns a transport to another edge.
 func (e *Edge) newPeer(other *federation.Edge) (gateway.Upstream, error) {
 	host, _, err := net.SplitHostPort(other.Peer)
 	if err != nil {

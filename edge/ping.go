@@ -7,11 +7,9 @@ import (
 	"github.com/grayfed/grayfed/edge/gateway"
 )
 
-// pingHandler is the gateway, except that OPTIONS * is answered here (RFC 9110, section
-// 9.3.7): 204 when the edge is ready for requests, else 503, as /readyz says. Load
-// balancers can check it. The other edges ask for it at every heartbeat, and any answer
-// tells them that this edge is alive. No route can have it, no endpoint sees it, and
-// neither access log nor request metrics count it.
+// pingHandler answers OPTIONS * (RFC 9110, section 9.3.7) and passes all other requests to the
+// gateway. The status is 204 if the edge is ready, else 503. Load balancers and other edges use it
+// as a health check. It matches no route and appears in neither access log nor request metrics.
 type pingHandler struct {
 	*gateway.Gateway
 	ready func() error
@@ -39,6 +37,6 @@ func (p pingHandler) Done(x *exchange.Exchange, err error) {
 	}
 }
 
-// isPing is true of OPTIONS alone: the path of any other request, as of what
-// the gateway makes of it, begins with "/".
+// isPing reports whether a request is OPTIONS *. All other paths begin with "/", also after
+// rewriting.
 func isPing(x *exchange.Exchange) bool { return x.Request.Path == "*" }

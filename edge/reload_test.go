@@ -62,7 +62,7 @@ func TestConfigurationsChangeUnderLoad(t *testing.T) {
 		p.Shutdown.DrainTimeout = patience // of routes, too, that are gone for one change
 		p.Log.Level = "warn"
 	}, func(e *Edge) {
-		e.source = config.NewPathSource(e.bootstrap.Documents, 2*time.Millisecond)
+		e.config.Source = config.NewPathSource(e.bootstrap.Documents, 2*time.Millisecond)
 	})}
 	for n := range 3 {
 		h.registerAs(fmt.Sprintf("v1-%d", n), "chat", "v1", h.ca.serve(t, federation.HTTP1, func(rw http.ResponseWriter, r *http.Request) {
@@ -86,13 +86,13 @@ func TestConfigurationsChangeUnderLoad(t *testing.T) {
 	}
 	load := h.startLoad()
 	for n := range changes {
-		before := h.edge.configHash()
+		before := h.edge.config.Documents().Hash
 		writeFile(t, h.edge.bootstrap.Documents, changingDocuments(random, n+1))
 		eventually(t, "the change is in force", func() error {
-			if state := h.edge.config.Load(); state.problem != nil {
-				t.Fatal(state.problem)
+			if state := h.edge.config.Documents(); state.Problem != nil {
+				t.Fatal(state.Problem)
 			}
-			if h.edge.configHash() == before {
+			if h.edge.config.Documents().Hash == before {
 				return errors.New("it is not")
 			}
 			return nil

@@ -14,13 +14,13 @@ func (d documents) Config(key string) api.Config {
 		File: d.edge.bootstrap.File, Settings: []api.Setting{}, SettingsError: status(d).SettingsError(),
 		Documents: status(d).Documents(), Contents: []api.DocumentSettings{},
 	}
-	state := d.edge.settings.Load()
-	for _, s := range apiSettings(state.settings) {
+	state := d.edge.config.Settings()
+	for _, s := range apiSettings(state.Active) {
 		if under(s.Key, key) {
 			answer.Settings = append(answer.Settings, s)
 		}
 	}
-	for _, change := range state.waiting {
+	for _, change := range state.NeedRestart {
 		if under(change.Key, key) {
 			answer.NeedRestart = append(answer.NeedRestart, change.String())
 		}
@@ -28,7 +28,7 @@ func (d documents) Config(key string) api.Config {
 	if key != "" && len(answer.Settings) > 0 {
 		return answer
 	}
-	for _, document := range d.edge.config.Load().documents.Settings() {
+	for _, document := range d.edge.config.Documents().Settings() {
 		if under(document.String(), key) {
 			answer.Contents = append(answer.Contents, api.DocumentSettings{
 				Kind: string(document.Kind), Name: document.Name, File: document.File, Line: document.Line,

@@ -21,12 +21,8 @@ func simulated(t *testing.T) simulation.Grayfed {
 	}
 	p := config.DefaultBootstrap()
 	p.Log.Level = "error"
-	e := &Edge{bootstrap: p}
-	e.log, _, _ = newLog(p.Log, t.Output())
+	e := newEdge(Options{Bootstrap: p, Output: t.Output()})
 	if e.upstreamTLS, err = certs.NewClient(certs.ClientOptions{Name: "upstream", Log: e.log}); err != nil {
-		t.Fatal(err)
-	}
-	if e.panics, err = newPanics(e.log, newRegisterer()); err != nil {
 		t.Fatal(err)
 	}
 	return simulation.Grayfed{

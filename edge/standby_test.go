@@ -5,12 +5,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	consulapi "github.com/hashicorp/consul/api"
 
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/failover"
 	"github.com/grayfed/grayfed/failover/consul/consultest"
 )
 
@@ -24,11 +22,6 @@ func TestStandbyStartsDuringTheLoss(t *testing.T) {
 	p3.Failover.Role = "standby"
 	meet(p1, p2, p3)
 	withConsul(cluster, p1, p2, p3)
-	impatient := func(e *Edge) {
-		e.failover.tracker = failover.NewTracker(failover.TrackerOptions{
-			Self: e.self.ID, Options: &e.failover.options, JoinWithin: 2 * time.Second, IsRejected: e.members.refuses,
-		})
-	}
 	one, two := startChild(t, p1), startChild(t, p2)
 	one.ready()
 	two.ready()
@@ -36,7 +29,7 @@ func TestStandbyStartsDuringTheLoss(t *testing.T) {
 	eventually(t, "the second too", isInConsul(t, cluster, "az2-edge", 50))
 
 	two.kill()
-	three := start(t, p3, impatient)
+	three := start(t, p3)
 	three.ready()
 	eventually(t, "one is dead by all means, one lives", func() error {
 		status, err := three.api.Failover(t.Context())
@@ -57,7 +50,7 @@ func TestStandbyStartsDuringTheLoss(t *testing.T) {
 
 	one.kill()
 	stopEtcd()
-	again := start(t, p3, impatient)
+	again := start(t, p3)
 	eventually(t, "the standby stands in", again.answers(map[string]int{"203.0.113.3": 50}))
 	eventually(t, "in Consul too", isInConsul(t, cluster, "az3-edge", 50))
 }

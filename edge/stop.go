@@ -7,44 +7,41 @@ import (
 	"time"
 )
 
-// leavingTime is how long an edge may take to end its parts, in addition to what the
-// settings allow for clients.
-const leavingTime = 15 * time.Second
+// stopMargin is the time for stopping components, in addition to the time for clients.
+const stopMargin = 15 * time.Second
 
-// leavesWithin returns for how long clients may be served before no more are let in.
+// leavesWithin returns how long a stopping edge may continue to accept connections.
 func (e *Edge) leavesWithin() time.Duration {
 	delay := e.bootstrap.Shutdown.Delay
 	if e.failover == nil {
 		return delay
 	}
-	return max(delay, leaveTimeout+e.failover.kept())
+	return max(delay, e.failover.LeavesWithin())
 }
 
 // stopsWithin returns how long a stop may take.
 func (e *Edge) stopsWithin() time.Duration {
-	return e.leavesWithin() + e.bootstrap.Shutdown.DrainTimeout + leavingTime
+	return e.leavesWithin() + e.bootstrap.Shutdown.DrainTimeout + stopMargin
 }
 
-// leave keeps serving clients until they are sent elsewhere: for the delay that load
-// balancers need to see that /readyz fails, and until DNS sends nobody here. Meanwhile
-// kept connections are closed one after another, so that few are left in the end.
+// leave serves clients until load balancers have seen /readyz fail and DNS no longer names this
+// edge. Meanwhile it closes keep-alive connections gradually, so that few are left in the end.
 func (e *Edge) leave(served bool) {
 	s := e.bootstrap.Shutdown
 	if !served {
-		s.Delay = 0 // load balancers send nobody here yet
+		s.Delay = 0 // load balancers send no clients here yet
 	}
 	e.log.Info("edge is stopping; a second signal ends it at once",
 		"edge", e.self.ID, "serves_clients_for", s.Delay.String(), "drain_timeout", s.DrainTimeout.String())
-	delay := time.NewTimer(s.Delay)
-	defer delay.Stop()
+	delay := time.After(s.Delay)
 	if period := e.leavesWithin(); period > 0 {
 		e.data.codec1.CloseGradually(period)
 		e.data.codec2.CloseGradually(period)
 	}
 	if e.failover != nil {
-		e.failover.leave()
+		e.failover.Leave()
 	}
-	<-delay.C
+	<-delay
 }
 
 // drainer ends a codec's connections.

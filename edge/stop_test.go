@@ -98,13 +98,18 @@ func TestAlive(t *testing.T) {
 func TestStopsWithin(t *testing.T) {
 	e := &Edge{bootstrap: &config.Bootstrap{
 		Shutdown: config.Shutdown{Delay: 10 * time.Second, DrainTimeout: time.Minute},
-		DNS:      &config.DNS{TTL: time.Minute},
 	}}
-	if got, want := e.stopsWithin(), 70*time.Second+leavingTime; got != want {
+	if got, want := e.stopsWithin(), 70*time.Second+stopMargin; got != want {
 		t.Errorf("without an entry in DNS: %s, want %s", got, want)
 	}
-	e.failover = &dnsFailover{edge: e}
-	if got, want := e.stopsWithin(), leaveTimeout+gossip.RefreshInterval+2*time.Minute+leavingTime; got != want {
+	p := failoverSettings(t, "az1", "http://127.0.0.1:1")
+	p.Shutdown, p.DNS.TTL = e.bootstrap.Shutdown, time.Minute
+	e, err := New(t.Context(), Options{Bootstrap: p, Output: io.Discard})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = e.opened.run() }()
+	if got, want := e.stopsWithin(), 2*time.Second+gossip.RefreshInterval+2*time.Minute+stopMargin; got != want {
 		t.Errorf("with one: %s, want %s", got, want)
 	}
 }
@@ -124,7 +129,7 @@ func TestConnectionsAreKeptWhileLeavingDNS(t *testing.T) {
 		e.stop()
 		close(stopped)
 	}()
-	<-e.edge.failover.left
+	<-e.edge.failover.Left()
 	const requests = 20
 	dialed := 0
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {

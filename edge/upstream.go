@@ -1,11 +1,10 @@
 package edge
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/gateway"
@@ -14,29 +13,25 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// newUpstreamTLS reads the files for TLS to instances and to upstreams that are
-// URLs. The latter may be strangers: the server name and the client certificate
-// are for instances only, and public authorities are trusted as well.
-func (e *Edge) newUpstreamTLS(reg prometheus.Registerer) error {
+// loadUpstreamTLS reads the TLS files for instances and for upstreams that are URLs. URLs may
+// belong to third parties, so they get neither the server name nor the client certificate, and
+// public authorities are trusted for them too.
+func (e *Edge) loadUpstreamTLS(context.Context) (err error) {
 	c := e.bootstrap.Upstream.TLS
-	var err error
-	e.upstreamTLS, err = certs.NewClient(certs.ClientOptions{
+	e.upstreamTLS, err = e.newTLSClient(certs.ClientOptions{
 		Name: "upstream", CAFile: c.CAFile, ServerName: c.ServerName,
-		Pair: certs.Pair{CertFile: c.CertFile, KeyFile: c.KeyFile}, Registerer: reg, Log: e.log, Now: e.now,
+		Pair: certs.Pair{CertFile: c.CertFile, KeyFile: c.KeyFile},
 	})
 	if err != nil {
 		return err
 	}
-	e.urlTLS, err = certs.NewClient(certs.ClientOptions{
-		Name: "upstream_url", CAFile: c.CAFile, SystemRoots: true, Registerer: reg, Log: e.log, Now: e.now,
-	})
+	e.urlTLS, err = e.newTLSClient(certs.ClientOptions{Name: "upstream_url", CAFile: c.CAFile, SystemRoots: true})
 	return err
 }
 
 var _ gateway.Carrier = (*http2.Transport)(nil)
 
-// streamsPerConn is how many requests an HTTP/2 connection to an endpoint carries at
-// once.
+// streamsPerConn limits the concurrent requests on an HTTP/2 connection to an endpoint.
 const streamsPerConn = 100
 
 // maxRequests returns how many requests the transport to an endpoint carries at once.
@@ -47,45 +42,31 @@ func (e *Edge) maxRequests(i *federation.Instance) int {
 	return e.bootstrap.Upstream.MaxConnections
 }
 
-// newTransport carries requests to an endpoint, in its protocol.
+// newTransport returns a transport to an endpoint, for its protocol.
 func (e *Edge) newTransport(i *federation.Instance) (gateway.Upstream, error) {
+	u := e.bootstrap.Upstream
 	switch i.Protocol {
-	case federation.HTTP1, "":
-		return http1.NewTransport(e.http1Transport(i))
-	case federation.HTTPS:
-		options := e.http1Transport(i)
-		options.TLS = e.clientTLS(i, "http/1.1")
-		return http1.NewTransport(options)
-	case federation.H2C:
-		return http2.NewTransport(e.http2Transport(i))
-	case federation.H2:
-		options := e.http2Transport(i)
-		options.TLS = e.clientTLS(i, "h2")
-		return http2.NewTransport(options)
+	case federation.HTTP1, federation.HTTPS, "":
+		return http1.NewTransport(http1.TransportOptions{
+			Address: i.Address, Engine: e.data.engine1, TLS: e.clientTLS(i, "http/1.1"),
+			ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
+		})
+	case federation.H2C, federation.H2:
+		return http2.NewTransport(http2.TransportOptions{
+			Address: i.Address, Engine: e.data.engine2, TLS: e.clientTLS(i, "h2"), MaxStreamsPerConn: streamsPerConn,
+			ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
+		})
 	}
-	return nil, fmt.Errorf("instance %s: protocol %s is not served by this version", i.Key, federation.Quote(string(i.Protocol)))
+	return nil, fmt.Errorf("instance %s: protocol %s is not supported by this version", i.Key, federation.Quote(string(i.Protocol)))
 }
 
-func (e *Edge) http1Transport(i *federation.Instance) http1.TransportOptions {
-	u := e.bootstrap.Upstream
-	return http1.TransportOptions{
-		Address: i.Address, Engine: e.data.engine1,
-		ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
-	}
-}
-
-func (e *Edge) http2Transport(i *federation.Instance) http2.TransportOptions {
-	u := e.bootstrap.Upstream
-	return http2.TransportOptions{
-		Address: i.Address, Engine: e.data.engine2, MaxStreamsPerConn: streamsPerConn,
-		ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
-	}
-}
-
-// clientTLS returns the TLS configuration for connections to an endpoint. The
-// certificate of an upstream URL must be for the URL's host. That of an instance
-// must be for the host of its address, unless the settings name another.
+// clientTLS returns the TLS configuration for an endpoint, or nil for cleartext. The certificate
+// must be valid for the host of the URL or of the instance's address. A configured server name
+// replaces the latter.
 func (e *Edge) clientTLS(i *federation.Instance, protocol string) *tls.Config {
+	if i.Protocol != federation.HTTPS && i.Protocol != federation.H2 {
+		return nil
+	}
 	client, address := e.upstreamTLS, i.Address
 	if i.Local() {
 		client, address = e.urlTLS, i.Service

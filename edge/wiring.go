@@ -3,8 +3,6 @@ package edge
 import (
 	"context"
 	"errors"
-	"net"
-	"syscall"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
@@ -12,12 +10,11 @@ import (
 	"github.com/grayfed/grayfed/registry"
 )
 
-// tick is how often what ages is looked at, and what this edge says of itself
-// is brought up to date.
+// tick is how often old state expires and this edge's gossiped state is refreshed.
 const tick = time.Second
 
-// edgeChanged takes the joined view of an edge from peers.
-func (e *Edge) edgeChanged(edge federation.Edge, gone bool) {
+// onMemberChange passes the merged view of an edge to the components that use it.
+func (e *Edge) onMemberChange(edge federation.Edge, gone bool) {
 	e.gateway.SetPeer(edge, gone)
 	if gone {
 		e.catalog.RemoveEdge(edge.ID)
@@ -28,91 +25,52 @@ func (e *Edge) edgeChanged(edge federation.Edge, gone bool) {
 		e.catalog.PutEdge(edge)
 	}
 	if gone || edge.Status == federation.EdgeUnknown {
-		e.gossip.SetJoinAddresses(e.members.addresses())
+		e.gossip.SetJoinAddresses(e.members.JoinAddresses())
 	}
 }
 
-// heardEdge takes news of another edge from gossip. When it was the last live
-// one of its zone, requests that wait there are moved on.
-func (e *Edge) heardEdge(edge federation.Edge) {
-	if news, lasted := e.members.hear(edge); news {
-		e.gateway.SetZoneDead(edge.Zone, e.members.zoneLost(edge.Zone))
+// onGossipedEdge handles gossip about another edge. If the last edge of a zone has died, requests
+// that wait for that zone are rerouted.
+func (e *Edge) onGossipedEdge(edge federation.Edge) {
+	if news, lasted := e.members.Observe(edge); news {
+		e.gateway.SetZoneDead(edge.Zone, e.members.IsZoneDead(edge.Zone))
 		e.edgeEvent(edge, lasted)
 	}
 	if e.failover != nil {
-		wake(e.failover.news)
+		e.failover.Notify()
 	}
 }
 
-// instanceGone reports whether this edge's connection to an instance is refused: the host
-// says that nothing listens there. Silence may have other causes, and of a zone that is
-// reached through its edges nothing can be said from here.
-func (e *Edge) instanceGone(ctx context.Context, i *federation.Instance) bool {
-	if e.catalog.DenyAddress(i.Zone, i.Address) != "" {
-		return true // no request gets there, and no probe may
-	}
-	if e.throughPeers(i.Zone) {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", i.Address)
-	if err == nil {
-		_ = conn.Close() // somebody listens, which is all that was asked
-	}
-	return errors.Is(err, syscall.ECONNREFUSED)
-}
-
-// errNobodyFresh: etcd is away for all, as far as this edge knows.
-var errNobodyFresh = errors.New("no living edge is answered by etcd")
-
-// relayHeartbeat gives a heartbeat to the nearest edge that etcd answers.
+// relayHeartbeat sends a heartbeat to the nearest edge that can reach etcd.
 func (e *Edge) relayHeartbeat(ctx context.Context, key federation.Key) error {
-	id := e.members.nearestFresh(&e.self)
+	id := e.members.NearestFresh(&e.self)
 	switch {
 	case id != "":
 		return e.gossip.RelayHeartbeat(ctx, id, key)
-	case e.isIsolated():
+	case e.members.IsIsolated():
 		return registry.ErrIsolated
 	}
-	return errNobodyFresh
+	return errors.New("no live edge can reach etcd")
 }
 
-// isIsolated reports whether gossip reaches no other edge although there are some that have
-// not stopped.
-func (e *Edge) isIsolated() bool {
-	isolated := false
-	for _, other := range e.members.all() {
-		switch {
-		case other.ID == e.self.ID, other.Status == federation.EdgeLeft:
-		case other.Status == federation.EdgeAlive, other.Status == federation.EdgeSuspect:
-			return false
-		default:
-			isolated = true
-		}
-	}
-	return isolated
-}
-
-// ownEvidence takes this edge's own judgements from the health monitor.
-func (e *Edge) ownEvidence(records []federation.HealthRecord) {
+// onOwnHealth distributes the records of this edge's health monitor.
+func (e *Edge) onOwnHealth(records []federation.HealthRecord) {
 	e.catalog.ObserveHealth(time.Now(), records...)
 	e.gossip.PublishHealth(records...)
 	e.registry.ObserveHealth(records)
 	e.ejectionEvents(records)
 }
 
-// followCatalog carries every change of the catalog to those that decide on
-// it, until ctx ends.
+// followCatalog passes each change of the catalog on and does the periodic work, until ctx ends.
 func (e *Edge) followCatalog(ctx context.Context) error {
 	subscription := e.catalog.Subscribe()
 	defer subscription.Close()
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	// Announcing changes the snapshot too, by what it says of this edge: only
-	// a new revision is worth a word between two ticks.
+	// Announcing changes the snapshot too. To avoid a loop, only a new revision is announced
+	// between two ticks.
 	announced := int64(-1)
-	take := func() {
+	propagate := func() {
 		snap, changed, all := subscription.Take()
 		e.gateway.SetSnapshot(snap, changed, all)
 		e.monitor.Update(snap, changed, all)
@@ -121,52 +79,49 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 			e.announce(snap)
 		}
 	}
-	whole := e.registry.Ready()
+	synced := e.registry.Ready()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-subscription.C():
-			take()
-		case <-whole:
-			whole = nil
-			take()
+			propagate()
+		case <-synced:
+			synced = nil
+			propagate()
 			close(e.hasView)
 		case <-e.announceNow:
 			e.announce(e.catalog.Snapshot())
 		case now := <-ticker.C:
 			e.catalog.Expire(now)
 			status := e.registry.Status()
-			e.members.setAnswered(status.Synced && status.StaleSince.IsZero())
-			e.members.expire()
-			e.addresses.update()
-			e.gossip.SetJoinAddresses(e.members.addresses())
+			e.members.SetEtcdReachable(status.Synced && status.StaleSince.IsZero())
+			e.members.Expire()
+			e.addresses.Update()
+			e.gossip.SetJoinAddresses(e.members.JoinAddresses())
 			e.gateway.Refresh(now)
-			e.logLimit.flush(now)
+			e.logs.Flush(now)
 			e.announce(e.catalog.Snapshot())
 		}
 	}
 }
 
-// announce tells the other edges how far this one is.
+// announce updates the state that this edge gossips about itself.
 func (e *Edge) announce(snap *federation.Snapshot) {
-	status := e.registry.Status()
 	state := gossip.State{
 		Revision: snap.Revision,
 		Clock:    e.clock.Now(),
 		Digest:   snap.Digest.String(),
-		Config:   e.configHash(),
-		Lag:      status.Lag,
+		Config:   e.config.Documents().Hash,
+		Lag:      e.registry.Status().Lag,
 	}
 	if e.failover != nil {
-		state.DNSWeight, state.EntryState = e.failover.share(), e.failover.picture().decision.State
-		state.ConsulStale = e.failover.publisher != nil && !e.failover.publisher.Status().Registered
+		state.DNSWeight, state.EntryState, state.ConsulStale = e.failover.Announcement()
 	}
 	e.gossip.SetState(state)
 	self := e.self
-	self.Status = federation.EdgeAlive
 	self.Revision, self.Clock, self.Digest = state.Revision, state.Clock, state.Digest
 	self.Config, self.Lag, self.DNSWeight, self.EntryState = state.Config, federation.Duration(state.Lag), state.DNSWeight, state.EntryState
 	self.ConsulStale = state.ConsulStale
-	e.members.hear(self)
+	e.members.Observe(self)
 }

@@ -73,7 +73,7 @@ func TestZoneIsGivenUpWithItsEdge(t *testing.T) {
 		answered <- fmt.Sprint(status, " ", body)
 	}()
 	<-arrived
-	place := one.place()
+	place := one.eventCursor()
 	two.kill()
 	demoted := make(chan struct{})
 	asking := make(chan struct{})
@@ -88,7 +88,7 @@ func TestZoneIsGivenUpWithItsEdge(t *testing.T) {
 			}
 		}
 	}()
-	one.told(place, "the zone is given up", func(e api.Event) bool { return e.Type == api.EventZoneDemoted && e.Zone == "az2" })
+	one.awaitEvent(place, "the zone is given up", func(e api.Event) bool { return e.Type == api.EventZoneDemoted && e.Zone == "az2" })
 	close(demoted)
 	<-asking
 	select {
@@ -100,7 +100,7 @@ func TestZoneIsGivenUpWithItsEdge(t *testing.T) {
 		t.Error("the request that waits there is not moved")
 	}
 	startChild(t, p2).ready()
-	one.told(place, "the zone is back", func(e api.Event) bool { return e.Type == api.EventZoneRestored && e.Zone == "az2" })
+	one.awaitEvent(place, "the zone is back", func(e api.Event) bool { return e.Type == api.EventZoneRestored && e.Zone == "az2" })
 	one.says(`"level":"WARN","msg":"edge considered dead, `, `"edge":"az2-edge"`)
 	one.says(`"level":"INFO","msg":"edge alive again"`, `"edge":"az2-edge"`, `"after":`)
 }
@@ -113,7 +113,7 @@ func TestEjectionsAreTold(t *testing.T) {
 	p.Health.Probe.Interval = 100 * time.Millisecond
 	e := start(t, p)
 	e.ready()
-	place := e.place()
+	place := e.eventCursor()
 	well := make(chan bool, 1)
 	well <- false
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -134,7 +134,7 @@ func TestEjectionsAreTold(t *testing.T) {
 			return e.Type == kind && e.Service == "users" && e.Instance == "u1" && strings.HasSuffix(e.Detail, "GET /healthz: 500")
 		}
 	}
-	e.told(place, "ejected", ejected(api.EventInstanceEjected))
+	e.awaitEvent(place, "ejected", ejected(api.EventInstanceEjected))
 	eventually(t, "explained", func() error {
 		x, err := e.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1"})
 		if err == nil && !strings.HasSuffix(x.Steps[0].Reason, "1 unhealthy; u1: GET /healthz: 500") {
@@ -144,7 +144,7 @@ func TestEjectionsAreTold(t *testing.T) {
 	})
 	<-well
 	well <- true
-	e.told(place, "readmitted", ejected(api.EventInstanceReadmitted))
+	e.awaitEvent(place, "readmitted", ejected(api.EventInstanceReadmitted))
 	e.says(`"level":"WARN","msg":"instance ejected, `, `"instance":"users/u1","reason":"GET /healthz: 500","usable_others":0`)
 	e.says(`"level":"INFO","msg":"instance readmitted, `, `"instance":"users/u1"`, `"after":`)
 }

@@ -17,6 +17,9 @@ import (
 // refuses a passing weight below it: "out" is a failing check instead.
 const MaxWeight = 1000
 
+// ClampWeight returns the nearest weight from 1 to MaxWeight.
+func ClampWeight(weight int) int { return min(max(weight, 1), MaxWeight) }
+
 // Role is what a zone is for.
 type Role uint8
 

@@ -70,6 +70,12 @@ var mayImport = map[string][]string{
 	"deploy/consul":       {}, // a test of edges with Consul
 	// Everyday troubles, for a test of edge.
 	"edge/simulation": {"edge/exchange", "edge/gateway", "edge/health", "edge/route", "federation"},
+	// What package edge assembles, in addition to the request path.
+	"edge/addressguard":   {"edge/config", "federation", "federation/members", "federation/wait"},
+	"edge/logging":        {"federation/guard"},
+	"edge/reload":         {"edge/api", "edge/config", "federation", "federation/wait"},
+	"failover/controller": {"edge/api", "failover", "failover/*", "federation", "federation/gossip", "federation/members", "federation/wait"},
+	"federation/members":  {"federation"},
 	// Real agents for the tests of others.
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"failover/consul/consultest": {"github.com/hashicorp/consul/api"},

@@ -43,11 +43,11 @@ type View struct {
 	Confirmed time.Time
 }
 
-// Of returns the entry of an edge, nil when there is none.
+// Of returns the entry of an edge, or an empty entry if it has none.
 func (v *View) Of(edge string) *failover.ConsulEntry {
 	n, found := slices.BinarySearchFunc(v.Entries, edge, func(r failover.ConsulEntry, edge string) int { return strings.Compare(r.Edge, edge) })
 	if !found {
-		return nil
+		return &failover.ConsulEntry{}
 	}
 	return &v.Entries[n]
 }

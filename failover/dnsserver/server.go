@@ -86,6 +86,9 @@ func (s *Server) bind(ctx context.Context) error {
 // Address is where it listens, with the port that the system chose.
 func (s *Server) Address() net.Addr { return s.udp.LocalAddr() }
 
+// TTL returns the configured time to live of answers.
+func (s *Server) TTL() time.Duration { return s.opts.TTL }
+
 // Set swaps what is answered; each answer is wholly of before or of after. Of
 // a share that no client could use, or an edge's second one, nothing is
 // answered; weights are taken within 1 to [failover.MaxWeight]. No shares:
@@ -123,9 +126,9 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// Close frees the sockets of a server that is not run.
+// Close closes the sockets, unless Run has closed them.
 func (s *Server) Close() error {
-	if err := errors.Join(s.udp.Close(), s.tcp.Close()); err != nil {
+	if err := errors.Join(s.udp.Close(), s.tcp.Close()); err != nil && !errors.Is(err, net.ErrClosed) {
 		return fmt.Errorf("close dns: %w", err)
 	}
 	return nil

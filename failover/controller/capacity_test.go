@@ -1,4 +1,4 @@
-package edge
+package controller
 
 import (
 	"fmt"
@@ -19,7 +19,7 @@ func TestZoneCapacity(t *testing.T) {
 	var documents []*federation.Service
 	expect := func(what string, services int64, usable float64) {
 		t.Helper()
-		if c, h := z.look(catalog.Snapshot(), documents, now); c != services*oneService || h != int64(math.Ceil(usable*oneService)) {
+		if c, h := z.measure(catalog.Snapshot(), documents, now); c != services*oneService || h != int64(math.Ceil(usable*oneService)) {
 			t.Errorf("%s: capacity %d, healthy %d, want %d services, of which %.4f usable", what, c, h, services, usable)
 		}
 	}
@@ -65,7 +65,7 @@ func TestServicesCountAlike(t *testing.T) {
 		all = append(all, capacityInstance("good", service, "az1", 100, false))
 	}
 	catalog.Replace(all, 1)
-	if capacity, healthy := z.look(catalog.Snapshot(), nil, now); capacity == 0 || healthy != capacity {
+	if capacity, healthy := z.measure(catalog.Snapshot(), nil, now); capacity == 0 || healthy != capacity {
 		t.Errorf("all is well: %d of %d", healthy, capacity)
 	}
 	for n := range 5 {
@@ -76,7 +76,7 @@ func TestServicesCountAlike(t *testing.T) {
 		})
 	}
 	catalog.Replace(all, 2)
-	capacity, healthy := z.look(catalog.Snapshot(), nil, now)
+	capacity, healthy := z.measure(catalog.Snapshot(), nil, now)
 	if part := float64(healthy) / float64(capacity); part < 0.75 || part > 0.76 {
 		t.Errorf("one of four services has 2%% of its weight, and the zone %.0f%% of its capacity", 100*part)
 	}

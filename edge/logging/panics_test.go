@@ -1,4 +1,4 @@
-package edge
+package logging
 
 import (
 	"log/slog"
@@ -13,12 +13,9 @@ import (
 func TestPanicsAreSeen(t *testing.T) {
 	var log strings.Builder
 	reg := prometheus.NewRegistry()
-	p, err := newPanics(slog.New(slog.NewTextHandler(&log, nil)), reg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.of("http1")
-	p.of("http2").Do(func() { panic("a slip") })
+	onPanic := PanicHandlers(slog.New(slog.NewTextHandler(&log, nil)), reg)
+	onPanic("http1")
+	onPanic("http2").Do(func() { panic("a slip") })
 	families, err := reg.Gather()
 	if err != nil || len(families) != 1 || families[0].GetName() != "grayfed_panics_recovered_total" {
 		t.Fatalf("gathered %v, %v", families, err)

@@ -1,4 +1,4 @@
-package edge
+package controller
 
 import (
 	"time"
@@ -10,18 +10,17 @@ import (
 // oneService is the capacity that each service counts for.
 const oneService = 10_000
 
-// zoneCapacity follows how much of its services' full capacity in one zone is usable.
-// It is not safe for concurrent use.
+// zoneCapacity tracks the usable fraction of a zone's capacity. It is not safe for concurrent use.
 type zoneCapacity struct {
 	zone     string
 	services map[string]*serviceCapacity
 }
 
-// serviceCapacity is one service's. Weights are in hundredths.
+// serviceCapacity sums the weights of one service's instances in the zone, in hundredths.
 type serviceCapacity struct {
-	view              *federation.ServiceView // that the sums were made of
+	view              *federation.ServiceView // the source of the sums
 	usable, unhealthy int64
-	ready             int64 // usable, of recovering instances only their percentage
+	ready             int64 // like usable, with the reduced weight of recovering instances
 	full              route.Watermark
 }
 
@@ -29,11 +28,10 @@ func newZoneCapacity(zone string) *zoneCapacity {
 	return &zoneCapacity{zone: zone, services: make(map[string]*serviceCapacity)}
 }
 
-// look takes the snapshot of now and returns the zone's capacity, and what of it
-// is usable, over all registered services. All services count alike, whatever their
-// weights: instances choose those themselves, and must not decide about other services.
-// What a document declares for the zone counts in the place of what was seen.
-func (z *zoneCapacity) look(snap *federation.Snapshot, documents []*federation.Service, now time.Time) (capacity, healthy int64) {
+// measure returns the zone's capacity and its usable part. All registered services count equally:
+// instances choose their own weights, which must not affect other services. A capacity that a
+// document declares replaces the observed one.
+func (z *zoneCapacity) measure(snap *federation.Snapshot, documents []*federation.Service, now time.Time) (capacity, healthy int64) {
 	for _, name := range snap.Services() {
 		if z.services[name] == nil && !(federation.Key{Service: name}).Local() {
 			z.services[name] = &serviceCapacity{}
@@ -44,7 +42,7 @@ func (z *zoneCapacity) look(snap *federation.Snapshot, documents []*federation.S
 		declared[service.Name] = int64(service.ZoneCapacity[z.zone]) * 100
 	}
 	for name, s := range z.services {
-		s.take(snap.Service(name), z.zone)
+		s.update(snap.Service(name), z.zone)
 		full := s.full.Observe(now, s.usable, s.unhealthy)
 		if declared[name] > 0 {
 			full = declared[name]
@@ -59,8 +57,8 @@ func (z *zoneCapacity) look(snap *federation.Snapshot, documents []*federation.S
 	return capacity, healthy
 }
 
-// take sums up a view that is new.
-func (s *serviceCapacity) take(view *federation.ServiceView, zone string) {
+// update recomputes the sums if the view has changed.
+func (s *serviceCapacity) update(view *federation.ServiceView, zone string) {
 	if view == s.view {
 		return
 	}

@@ -1,4 +1,4 @@
-package edge
+package logging
 
 import (
 	"fmt"
@@ -10,13 +10,13 @@ import (
 
 // hangingReader takes what is written while it does not hang.
 type hangingReader struct {
-	lockedBuffer
+	out   strings.Builder
 	hangs chan struct{}
 }
 
 func (r *hangingReader) Write(p []byte) (int, error) {
 	<-r.hangs
-	return r.lockedBuffer.Write(p)
+	return r.out.Write(p)
 }
 
 // TestLogWaitsForNobody: a reader of the log that hangs delays neither what logs nor the
@@ -24,10 +24,10 @@ func (r *hangingReader) Write(p []byte) (int, error) {
 func TestLogWaitsForNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &hangingReader{hangs: make(chan struct{})}
-		var o *logOutput
-		o = newLogOutput(reader, func(lines int) { _, _ = fmt.Fprintf(o, "lost %d\n", lines) })
-		o.start()
-		line := []byte(strings.Repeat("x", logRoom/4-1) + "\n")
+		var o *Output
+		o = newOutput(reader, func(lines int) { _, _ = fmt.Fprintf(o, "lost %d\n", lines) })
+		o.Start()
+		line := []byte(strings.Repeat("x", bufferSize/4-1) + "\n")
 		write := func() error { _, err := o.Write(line); return err }
 		if err := write(); err != nil {
 			t.Fatal(err)
@@ -40,7 +40,7 @@ func TestLogWaitsForNobody(t *testing.T) {
 		}
 		access := make(chan error)
 		go func() {
-			_, err := accessOutput{o}.Write(line)
+			_, err := Blocking{o}.Write(line)
 			access <- err
 		}()
 		synctest.Wait()
@@ -53,8 +53,8 @@ func TestLogWaitsForNobody(t *testing.T) {
 		if err := <-access; err != nil {
 			t.Error(err)
 		}
-		o.stop()
-		if got := reader.String(); strings.Count(got, "x\n") != 6 || !strings.Contains(got, "lost 2\n") {
+		o.Stop()
+		if got := reader.out.String(); strings.Count(got, "x\n") != 6 || !strings.Contains(got, "lost 2\n") {
 			t.Errorf("%d lines written, lost: %v", strings.Count(got, "x\n"), strings.Contains(got, "lost 2\n"))
 		}
 	})
@@ -64,19 +64,19 @@ func TestLogWaitsForNobody(t *testing.T) {
 func TestLogEndsWithoutReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &hangingReader{hangs: make(chan struct{})}
-		o := newLogOutput(reader, func(int) {})
-		o.start()
-		line := []byte(strings.Repeat("x", logRoom))
+		o := newOutput(reader, func(int) {})
+		o.Start()
+		line := []byte(strings.Repeat("x", bufferSize))
 		_, _ = o.Write(line)
 		synctest.Wait()
 		_, _ = o.Write(line)
 		began := time.Now()
-		_ = o.hurry()
-		if _, err := (accessOutput{o}).Write(line); err == nil {
+		_ = o.Unblock()
+		if _, err := (Blocking{o}).Write(line); err == nil {
 			t.Error("the access log found room")
 		}
-		o.stop()
-		if took := time.Since(began); took != 2*logPatience {
+		o.Stop()
+		if took := time.Since(began); took != 2*stopTimeout {
 			t.Errorf("it took %s", took)
 		}
 		close(reader.hangs)

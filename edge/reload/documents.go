@@ -1,0 +1,218 @@
+// Package reload keeps an edge's active configuration. It applies new documents and settings,
+// and keeps the previous ones if the new ones are invalid.
+package reload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/federation"
+)
+
+// Options configure a [Reloader]. All are required.
+type Options struct {
+	Bootstrap *config.Bootstrap
+	// Activate puts documents into effect. If it fails, it must have changed nothing.
+	Activate func(*config.Documents) error
+	// ActivateSettings puts the settings into effect that need no restart.
+	ActivateSettings func(logLevel string, shutdown config.Shutdown)
+	Snapshot         func() *federation.Snapshot
+	Publish          func(api.Event)
+	Now              func() time.Time // the wall clock
+	Log              *slog.Logger
+	Registerer       prometheus.Registerer
+}
+
+// Reloader holds the active documents and settings.
+type Reloader struct {
+	// Source delivers new documents. It may be replaced before Run.
+	Source config.Source
+
+	opts              Options
+	documents         atomic.Pointer[Documents]
+	settings          atomic.Pointer[Settings]
+	applied, rejected prometheus.Counter
+	lastGoodPath      string
+
+	mu      sync.Mutex
+	unsaved *config.LastGood // nil once it is saved
+}
+
+// Documents are the active documents.
+type Documents struct {
+	*config.Documents
+	Applied time.Time
+	Problem error // why newer documents were rejected, or nil
+}
+
+// New activates the configured documents or, if they are rejected, the last good ones from the
+// data folder. It fails if neither can be used.
+func New(opts Options) (*Reloader, error) {
+	b := opts.Bootstrap
+	reloads := promauto.With(opts.Registerer).NewCounterVec(prometheus.CounterOpts{
+		Name: "grayfed_config_reloads_total", Help: "Sets of documents that were applied or rejected.",
+	}, []string{"outcome"})
+	r := &Reloader{
+		Source: config.NewPathSource(b.Documents, config.DefaultPollInterval),
+		opts:   opts, lastGoodPath: filepath.Join(b.DataDir, "documents.json"),
+		applied: reloads.WithLabelValues("applied"), rejected: reloads.WithLabelValues("rejected"),
+	}
+	r.settings.Store(&Settings{Active: b.Settings})
+	r.documents.Store(&Documents{})
+	problem := r.apply(config.ReadDocuments(b.Documents))
+	if problem == nil {
+		return r, nil
+	}
+	last, err := config.ReadLastGood(r.lastGoodPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, problem
+	}
+	if err == nil {
+		err = r.activate(last.Documents, last.Applied)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w\n%s: the last good configuration cannot be used either: %s", problem, r.lastGoodPath, config.Summary(err))
+	}
+	r.reject(problem, last.Source)
+	return r, nil
+}
+
+// Documents returns the active documents.
+func (r *Reloader) Documents() *Documents { return r.documents.Load() }
+
+// Run applies each new set of documents until ctx ends.
+func (r *Reloader) Run(ctx context.Context) error {
+	return r.Source.Watch(ctx, func(docs *config.Documents, err error) {
+		if err := r.apply(docs, err); err != nil {
+			r.reject(err, "")
+		}
+	})
+}
+
+// apply activates documents that were read without an error, and saves them for the next start.
+func (r *Reloader) apply(docs *config.Documents, readErr error) error {
+	if readErr != nil {
+		return readErr
+	}
+	if active := r.Documents(); active.Documents != nil && active.Hash == docs.Hash {
+		r.documents.Store(&Documents{Documents: docs, Applied: active.Applied})
+		r.logWarnings(docs.Warnings, active.Warnings)
+		if active.Problem != nil {
+			r.opts.Log.Info("configuration is valid again and the same as the active one", "config", docs.Hash)
+			r.opts.Publish(api.Event{Type: api.EventDocumentsApplied, Detail: docs.Hash})
+		}
+		return nil
+	}
+	applied := r.opts.Now().UTC()
+	if err := r.activate(docs, applied); err != nil {
+		return err
+	}
+	r.mu.Lock()
+	r.unsaved = &config.LastGood{Documents: docs, Source: r.opts.Bootstrap.Documents, Applied: applied}
+	r.mu.Unlock()
+	if err := r.SaveLastGood(); err != nil {
+		r.opts.Log.Warn("configuration is active, but could not be saved for the next start; trying again", "error", err)
+	}
+	return nil
+}
+
+// SaveLastGood saves the active documents for the next start, unless they are saved already.
+func (r *Reloader) SaveLastGood() (err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.unsaved != nil {
+		if err = r.unsaved.Save(r.lastGoodPath); err == nil {
+			r.unsaved = nil
+		}
+	}
+	return err
+}
+
+// RetrySaving calls SaveLastGood every 10 s until ctx ends, in case the disk was full.
+func (r *Reloader) RetrySaving(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(10 * time.Second):
+			_ = r.SaveLastGood() // apply logged the first failure
+		}
+	}
+}
+
+func (r *Reloader) activate(docs *config.Documents, applied time.Time) error {
+	if err := r.opts.Activate(docs); err != nil {
+		return fmt.Errorf("apply documents: %w", err)
+	}
+	old := r.documents.Swap(&Documents{Documents: docs, Applied: applied})
+	r.applied.Inc()
+	changes := config.Diff(old.Documents, docs)
+	r.opts.Log.Info("configuration active", "config", docs.Hash, "routes", len(docs.Routes), "services", len(docs.Services),
+		"releases", len(docs.Releases), "added", len(changes.Added), "changed", len(changes.Changed), "removed", len(changes.Removed))
+	r.logWarnings(docs.Warnings, nil)
+	r.checkBaselines(docs.Services)
+	r.opts.Publish(api.Event{Type: api.EventDocumentsApplied, Detail: docs.Hash})
+	return nil
+}
+
+func (r *Reloader) logWarnings(warnings, alreadyLogged []config.Problem) {
+	for _, warning := range warnings {
+		if !slices.Contains(alreadyLogged, warning) {
+			r.opts.Log.Warn("configuration is legal but probably not meant", "problem", warning.String())
+		}
+	}
+}
+
+// checkBaselines warns of services that have instances, but none in the baseline. The usual
+// cause is a mistyped version, which validation cannot find because it knows no instances.
+func (r *Reloader) checkBaselines(services []*federation.Service) {
+	snapshot := r.opts.Snapshot()
+	for _, s := range services {
+		view := snapshot.Service(s.Name)
+		if view == nil || s.Baseline == nil {
+			continue
+		}
+		versions := make(map[string]bool)
+		matched := slices.ContainsFunc(view.Endpoints, func(i *federation.Endpoint) bool {
+			versions[i.Version] = true
+			return s.Baseline.Matches(i.Instance)
+		})
+		if !matched && len(versions) > 0 {
+			r.opts.Log.Warn("no instance is in the service's baseline, so requests without a release get 503; is its version right?",
+				"service", s.Name, "baseline", *s.Baseline, "versions", slices.Sorted(maps.Keys(versions)))
+		}
+	}
+}
+
+// reject reports each problem of the newest documents once. lastGoodSource is set if the edge
+// is starting with its last good documents, and says where they were read from.
+func (r *Reloader) reject(problem error, lastGoodSource string) {
+	active := r.Documents()
+	if active.Problem != nil && active.Problem.Error() == problem.Error() {
+		return
+	}
+	r.documents.Store(&Documents{active.Documents, active.Applied, problem})
+	r.rejected.Inc()
+	log := r.opts.Log.With("problem", config.Summary(problem), "check", "grayfed validate "+r.opts.Bootstrap.Documents,
+		"config", active.Hash, "applied", active.Applied, "age", r.opts.Now().Sub(active.Applied).Round(time.Second).String())
+	if lastGoodSource != "" {
+		log.Warn("configuration rejected, starting with the last good one", "read_from", lastGoodSource)
+	} else {
+		log.Warn("configuration rejected, keeping the previous one")
+	}
+	r.opts.Publish(api.Event{Type: api.EventDocumentsRejected, Detail: config.Summary(problem)})
+}
