@@ -16,11 +16,10 @@ import (
 	"github.com/grayfed/grayfed/edge/addressguard"
 	"github.com/grayfed/grayfed/edge/admin"
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/health"
-	"github.com/grayfed/grayfed/edge/http1"
-	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/reload"
@@ -133,8 +132,8 @@ func newEdge(opts Options) *Edge {
 		OnDenied:   e.deniedEndpoint,
 		RecordTTL:  gossipTiming(b.Gossip).RecordTTL(),
 	})
-	e.data.engine1, e.data.engine2 = http1.NewEngine(), http2.NewEngine()
-	e.data.engine1.OnPanic, e.data.engine2.OnPanic = e.onPanic("http1"), e.onPanic("http2")
+	e.data.engine = codec.NewEngine()
+	e.data.engine.OnPanic = e.onPanic("codec")
 	return e
 }
 
@@ -145,8 +144,7 @@ func (e *Edge) Run(ctx context.Context) error {
 	defer e.logs.Output.Stop()
 	g := newGroup(ctx)
 	running := e.opened
-	g.start(&running, "http/1 engine", e.data.engine1.Run)
-	g.start(&running, "http/2 engine", e.data.engine2.Run)
+	g.start(&running, "codec engine", e.data.engine.Run)
 	for _, files := range e.tlsFiles {
 		g.start(&running, "certificates", files.Run)
 	}

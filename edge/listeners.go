@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter/redirect"
@@ -19,8 +20,7 @@ import (
 
 // dataListeners holds the listeners for clients and the codecs that they share.
 type dataListeners struct {
-	engine1   *http1.Engine
-	engine2   *http2.Engine
+	engine    *codec.Engine
 	codec1    *http1.Server
 	codec2    *http2.Server
 	redirects []*http1.Server // one for each listener that redirects
@@ -32,10 +32,10 @@ type dataListeners struct {
 func (e *Edge) openDataListeners(ctx context.Context) error {
 	d := &e.data
 	var err error
-	if d.codec1, err = e.newHTTP1(pingHandler{e.gateway, e.notReady}); err != nil {
+	if d.codec1, err = http1.NewServer(e.serverOptions(pingHandler{e.gateway, e.notReady})); err != nil {
 		return err
 	}
-	if d.codec2, err = e.newHTTP2(pingHandler{e.gateway, e.notReady}); err != nil {
+	if d.codec2, err = http2.NewServer(e.serverOptions(pingHandler{e.gateway, e.notReady})); err != nil {
 		return err
 	}
 	for _, l := range e.bootstrap.DataListeners() {
@@ -63,7 +63,7 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener) error {
 		if err != nil {
 			return err
 		}
-		codec, err := e.newHTTP1(handler)
+		codec, err := http1.NewServer(e.serverOptions(handler))
 		if err != nil {
 			return err
 		}
@@ -98,11 +98,11 @@ func (d *dataListeners) rejected() (n uint64) {
 	return n
 }
 
-func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
+func (e *Edge) serverOptions(handler exchange.Handler) codec.ServerOptions {
 	l := e.bootstrap.Listen
-	return http1.NewServer(http1.Options{
+	return codec.ServerOptions{
 		Handler:      handler,
-		Engine:       e.data.engine1,
+		Engine:       e.data.engine,
 		HeadTimeout:  l.Timeouts.ReadHeader,
 		BodyTimeout:  l.Timeouts.Body,
 		IdleTimeout:  l.Timeouts.Idle,
@@ -110,22 +110,7 @@ func (e *Edge) newHTTP1(handler exchange.Handler) (*http1.Server, error) {
 		MaxHeadBytes: l.Limits.MaxHeaderBytes,
 		MaxFields:    l.Limits.MaxHeaders,
 		MinBodyRate:  cmp.Or(l.Limits.MinBodyRate, -1),
-	})
-}
-
-func (e *Edge) newHTTP2(handler exchange.Handler) (*http2.Server, error) {
-	l := e.bootstrap.Listen
-	return http2.NewServer(http2.Options{
-		Handler:      handler,
-		Engine:       e.data.engine2,
-		HeadTimeout:  l.Timeouts.ReadHeader,
-		BodyTimeout:  l.Timeouts.Body,
-		IdleTimeout:  l.Timeouts.Idle,
-		WriteTimeout: l.Timeouts.Write,
-		MaxHeadBytes: l.Limits.MaxHeaderBytes,
-		MaxFields:    l.Limits.MaxHeaders,
-		MinBodyRate:  cmp.Or(l.Limits.MinBodyRate, -1),
-	})
+	}
 }
 
 // mainListener returns the listener that is advertised to other edges.

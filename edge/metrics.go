@@ -68,13 +68,13 @@ func (d *dataListeners) codecStats() map[string]codecStats {
 		one.active += s.Active
 		one.tunnels += s.Tunnels
 		one.ended += s.Ended
-		for reason, n := range s.Refused {
+		for reason, n := range s.Rejected {
 			one.rejected[reason.String()] += n
 		}
 	}
 	s := d.codec2.Stats()
 	two := codecStats{idle: s.Idle, active: s.Active, tunnels: s.Tunnels, ended: s.Ended, rejected: make(map[string]int64)}
-	for reason, n := range s.Refused {
+	for reason, n := range s.Rejected {
 		two.rejected[reason.String()] = n
 	}
 	return map[string]codecStats{"http/1": one, "http/2": two}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/gateway"
@@ -75,10 +76,10 @@ func (e *Edge) openPeerListener(ctx context.Context) (err error) {
 }
 
 // peerCodec returns options that accept every request that another edge has accepted.
-func (e *Edge) peerCodec() http2.Options {
+func (e *Edge) peerCodec() codec.ServerOptions {
 	t := e.bootstrap.Listen.Timeouts
-	return http2.Options{
-		Handler: e.gateway.PeerHandler(), Engine: e.data.engine2, Gateway: true,
+	return codec.ServerOptions{
+		Handler: e.gateway.PeerHandler(), Engine: e.data.engine, Gateway: true,
 		HeadTimeout: t.ReadHeader, BodyTimeout: t.Body + peerTimeoutMargin, WriteTimeout: t.Write + peerTimeoutMargin, IdleTimeout: t.Idle,
 		MaxStreams: 1024, StreamWindow: peerStreamWindow,
 		MaxHeadBytes: peerMaxHeaderBytes, MaxTargetBytes: peerMaxHeaderBytes, MaxFields: peerMaxHeaders,
@@ -120,8 +121,8 @@ func (e *Edge) newPeer(other *federation.Edge) (gateway.Upstream, error) {
 		return nil, fmt.Errorf("edge %s: address %s: %w", other.ID, federation.Quote(other.Peer), err)
 	}
 	u := e.bootstrap.Upstream
-	return http2.NewTransport(http2.TransportOptions{
-		Address: other.Peer, Engine: e.data.engine2, TLS: e.peer.tls.Config(host, "h2"), HoldBodies: true,
+	return http2.NewTransport(codec.TransportOptions{
+		Address: other.Peer, Engine: e.data.engine, TLS: e.peer.tls.Config(host, "h2"), HoldBodies: true,
 		ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
 		PingInterval: peerPing, PingTimeout: peerPingTimeout,
 		StreamWindow: peerStreamWindow, MaxHeadBytes: 64 << 10, MaxFields: 256,

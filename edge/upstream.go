@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
@@ -47,13 +48,13 @@ func (e *Edge) newTransport(i *federation.Instance) (gateway.Upstream, error) {
 	u := e.bootstrap.Upstream
 	switch i.Protocol {
 	case federation.HTTP1, federation.HTTPS, "":
-		return http1.NewTransport(http1.TransportOptions{
-			Address: i.Address, Engine: e.data.engine1, TLS: e.clientTLS(i, "http/1.1"),
+		return http1.NewTransport(codec.TransportOptions{
+			Address: i.Address, Engine: e.data.engine, TLS: e.clientTLS(i, "http/1.1"),
 			ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
 		})
 	case federation.H2C, federation.H2:
-		return http2.NewTransport(http2.TransportOptions{
-			Address: i.Address, Engine: e.data.engine2, TLS: e.clientTLS(i, "h2"), MaxStreamsPerConn: streamsPerConn,
+		return http2.NewTransport(codec.TransportOptions{
+			Address: i.Address, Engine: e.data.engine, TLS: e.clientTLS(i, "h2"), MaxStreamsPerConn: streamsPerConn,
 			ConnectTimeout: u.ConnectTimeout, IdleTimeout: u.IdleTimeout, MaxConns: u.MaxConnections,
 		})
 	}

@@ -30,8 +30,9 @@ var mayImport = map[string][]string{
 	"edge/socket":            {"golang.org/x/sys/unix"},
 	"edge/socket/sockettest": {"golang.org/x/sys/unix"},
 	"edge/tunnel":            {"federation/guard", "edge/exchange"},
-	"edge/http1":             {"federation/guard", "edge/exchange", "edge/socket", "edge/tunnel"},
-	"edge/http2":             {"federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "golang.org/x/net/http2"},
+	"edge/codec":             {"federation/guard", "edge/exchange"},
+	"edge/http1":             {"edge/codec", "edge/exchange", "edge/socket", "edge/tunnel"},
+	"edge/http2":             {"edge/codec", "edge/exchange", "edge/socket", "edge/tunnel", "golang.org/x/net/http2"},
 	"edge/certs":             {"edge/exchange", "federation"},
 	"edge/filter/redirect":   {"edge/exchange"},
 	"edge/listen":            {"federation/clients", "federation/guard", "edge/exchange", "edge/socket"},
@@ -49,7 +50,7 @@ var mayImport = map[string][]string{
 	"edge/api":              {"federation"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
-	"edge/admin":          {"edge/api", "edge/certs", "edge/exchange", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
+	"edge/admin":          {"edge/api", "edge/certs", "edge/exchange", "edge/codec", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
 	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "github.com/hashicorp/consul/api"},
@@ -84,7 +85,7 @@ var mayImport = map[string][]string{
 }
 
 // pure packages decide; they measure and trace nothing.
-var pure = []string{"federation", "federation/clients", "federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "edge/http1", "edge/http2", "edge/route", "edge/filter/rewrite", "edge/balance", "failover"}
+var pure = []string{"federation", "federation/clients", "federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "edge/codec", "edge/http1", "edge/http2", "edge/route", "edge/filter/rewrite", "edge/balance", "failover"}
 
 // everywhere else, evidence is free.
 var evidence = []string{"github.com/prometheus/client_golang", "go.opentelemetry.io/otel"}

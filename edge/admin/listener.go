@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"syscall"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/listen"
 )
@@ -39,7 +40,7 @@ func (s *Server) open(ctx context.Context, name, address string, config *tls.Con
 	l := &listener{slots: listen.NewSlots(s.maxConnections, config != nil), unsent: budget[uint64]{limit: maxUnsent}}
 	l.respond = func(r *request) { s.respond(r, serve) }
 	var err error
-	l.codec, err = http1.NewServer(http1.Options{
+	l.codec, err = http1.NewServer(codec.ServerOptions{
 		Handler:      l,
 		Engine:       s.engine,
 		HeadTimeout:  s.timeouts.head,

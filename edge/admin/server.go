@@ -19,7 +19,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/grayfed/grayfed/edge/certs"
-	"github.com/grayfed/grayfed/edge/http1"
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // Server is the HTTP API of one edge.
@@ -35,7 +35,7 @@ type Server struct {
 	writes      writeLimits
 	scrape      http.Handler // of /metrics
 
-	engine      *http1.Engine
+	engine      *codec.Engine
 	api, health *listener // nil before Open; health also without address
 	// stopping is closed when Run shuts down, which ends event streams.
 	stopping  chan struct{}
@@ -51,7 +51,7 @@ func New(o Options) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		opts: o, engine: http1.NewEngine(), stopping: make(chan struct{}), keepAlive: eventKeepAlive,
+		opts: o, engine: codec.NewEngine(), stopping: make(chan struct{}), keepAlive: eventKeepAlive,
 		timeouts:       timeouts{head: 10 * time.Second, read: 15 * time.Second, write: 30 * time.Second, idle: 2 * time.Minute},
 		bodies:         budget[*bodyReader]{limit: maxBodies},
 		maxConnections: defaultMaxConnections(),

@@ -216,6 +216,14 @@ type Timeouts struct {
 	Body time.Duration
 }
 
+// IdleOr returns Idle, or fallback if Idle is not set.
+func (t *Timeouts) IdleOr(fallback time.Duration) time.Duration {
+	if t.Idle > 0 {
+		return t.Idle
+	}
+	return fallback
+}
+
 // Conn describes the client's connection.
 type Conn struct {
 	ID     uint64         // unique in this process

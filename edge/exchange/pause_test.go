@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
@@ -104,11 +105,10 @@ func TestPauseInOneDirection(t *testing.T) {
 		server.Start()
 		defer server.Close()
 
-		engine1, engine2 := http1.NewEngine(), http2.NewEngine()
+		engine := codec.NewEngine()
 		ctx, stop := context.WithCancel(context.Background())
 		var running sync.WaitGroup
-		running.Go(func() { _ = engine1.Run(ctx) })
-		running.Go(func() { _ = engine2.Run(ctx) })
+		running.Go(func() { _ = engine.Run(ctx) })
 		defer running.Wait()
 		defer stop()
 		address := endpoint.Addr().String()
@@ -117,12 +117,12 @@ func TestPauseInOneDirection(t *testing.T) {
 			"/reads":  func() exchange.Body { return &paced{pauseCount, pausePace, []byte("tick")} },
 			"/writes": func() exchange.Body { return &paced{1000, 0, make([]byte, 16<<10)} },
 		} {
-			one, err := http1.NewTransport(http1.TransportOptions{Address: address, Engine: engine1, Dial: endpoint.dial})
+			one, err := http1.NewTransport(codec.TransportOptions{Address: address, Engine: engine, Dial: endpoint.dial})
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = one.Close() }()
-			two, err := http2.NewTransport(http2.TransportOptions{Address: address, Engine: engine2, Dial: endpoint.dial})
+			two, err := http2.NewTransport(codec.TransportOptions{Address: address, Engine: engine, Dial: endpoint.dial})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
@@ -26,12 +27,11 @@ import (
 // site is a gateway with an endpoint behind it and clients in front, each in
 // both protocols.
 type site struct {
-	t       *testing.T
-	secure  *tls.Config // nil: cleartext
-	engine1 *http1.Engine
-	engine2 *http2.Engine
-	fronts  [2]exchange.Transport // what clients use
-	backs   [2]exchange.Transport // what the gateway uses
+	t      *testing.T
+	secure *tls.Config // nil: cleartext
+	engine *codec.Engine
+	fronts [2]exchange.Transport // what clients use
+	backs  [2]exchange.Transport // what the gateway uses
 
 	ids                 atomic.Uint64
 	whole, left, failed atomic.Int64
@@ -41,18 +41,17 @@ type site struct {
 	why map[string]int // mu; failures by their text
 }
 
-// codec is a server of either protocol.
-type codec interface {
+// codecServer is a server of either protocol.
+type codecServer interface {
 	ServeConn(conn net.Conn, info exchange.Conn)
 	Drain(ctx context.Context) error
 }
 
 func newSite(t *testing.T, secure *tls.Config) *site {
-	s := &site{t: t, secure: secure, engine1: http1.NewEngine(), engine2: http2.NewEngine(), why: make(map[string]int)}
+	s := &site{t: t, secure: secure, engine: codec.NewEngine(), why: make(map[string]int)}
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { _ = s.engine1.Run(ctx) })
-	running.Go(func() { _ = s.engine2.Run(ctx) })
+	running.Go(func() { _ = s.engine.Run(ctx) })
 	t.Cleanup(func() { stop(); running.Wait() })
 	for n := range s.backs {
 		s.backs[n] = s.connect(n, s.listen(n, endpoint{s}, 200*time.Millisecond))
@@ -70,14 +69,14 @@ func (s *site) listen(protocol int, handler exchange.Handler, restart time.Durat
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	start := func() codec {
+	start := func() codecServer {
 		server, err := s.newCodec(protocol, handler)
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		return server
 	}
-	var current atomic.Pointer[codec]
+	var current atomic.Pointer[codecServer]
 	first := start()
 	current.Store(&first)
 	var serving, restarting sync.WaitGroup
@@ -90,7 +89,7 @@ func (s *site) listen(protocol int, handler exchange.Handler, restart time.Durat
 			serving.Go(func() { s.serve(conn, protocol, id, &current) })
 		}
 	})
-	end := func(server codec) {
+	end := func(server codecServer) {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		if err := server.Drain(ctx); err != nil {
@@ -122,14 +121,14 @@ func (s *site) listen(protocol int, handler exchange.Handler, restart time.Durat
 	return listener.Addr().String()
 }
 
-func (s *site) newCodec(protocol int, handler exchange.Handler) (codec, error) {
+func (s *site) newCodec(protocol int, handler exchange.Handler) (codecServer, error) {
 	if protocol == 0 {
-		return http1.NewServer(http1.Options{Handler: handler, Engine: s.engine1})
+		return http1.NewServer(codec.ServerOptions{Handler: handler, Engine: s.engine})
 	}
-	return http2.NewServer(http2.Options{Handler: handler, Engine: s.engine2})
+	return http2.NewServer(codec.ServerOptions{Handler: handler, Engine: s.engine})
 }
 
-func (s *site) serve(conn net.Conn, protocol int, id uint64, current *atomic.Pointer[codec]) {
+func (s *site) serve(conn net.Conn, protocol int, id uint64, current *atomic.Pointer[codecServer]) {
 	info := exchange.Conn{ID: id}
 	if s.secure != nil {
 		config := s.secure.Clone()
@@ -153,14 +152,14 @@ func (s *site) connect(protocol int, address string) exchange.Transport {
 		config = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // who it is does not matter here
 	}
 	if protocol == 0 {
-		transport, err := http1.NewTransport(http1.TransportOptions{Address: address, Engine: s.engine1, TLS: config})
+		transport, err := http1.NewTransport(codec.TransportOptions{Address: address, Engine: s.engine, TLS: config})
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		s.t.Cleanup(func() { _ = transport.Close() })
 		return transport
 	}
-	transport, err := http2.NewTransport(http2.TransportOptions{Address: address, Engine: s.engine2, TLS: config})
+	transport, err := http2.NewTransport(codec.TransportOptions{Address: address, Engine: s.engine, TLS: config})
 	if err != nil {
 		s.t.Fatal(err)
 	}

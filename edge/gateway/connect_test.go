@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -43,7 +44,7 @@ func TestConnectTimeout(t *testing.T) {
 					patient(t)(o)
 					o.ConnectTimeout = 250 * time.Millisecond
 					o.NewTransport = func(i *federation.Instance) (Upstream, error) {
-						return http1.NewTransport(http1.TransportOptions{Address: i.Address, Engine: r.engine, Dial: func(ctx context.Context, protocol, address string) (net.Conn, error) {
+						return http1.NewTransport(codec.TransportOptions{Address: i.Address, Engine: r.engine, Dial: func(ctx context.Context, protocol, address string) (net.Conn, error) {
 							if i.ID == test.slow.id {
 								select {
 								case <-time.After(time.Second):

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/federation"
@@ -86,15 +87,15 @@ func newGRPCRig(t *testing.T) *grpcRig {
 
 func newGRPCRigOn(t *testing.T, network *wires) *grpcRig {
 	t.Helper()
-	engine := http2.NewEngine()
+	engine := codec.NewEngine()
 	r := &grpcRig{rig: newRigOn(t, network, func(o *Options) {
 		patient(t)(o)
 		o.NewTransport = func(i *federation.Instance) (Upstream, error) {
-			return http2.NewTransport(http2.TransportOptions{Address: i.Address, Engine: engine, Dial: network.dial, ConnectTimeout: 5 * time.Second})
+			return http2.NewTransport(codec.TransportOptions{Address: i.Address, Engine: engine, Dial: network.dial, ConnectTimeout: 5 * time.Second})
 		}
 	})}
 	r.run(engine.Run)
-	server, err := http2.NewServer(http2.Options{Handler: r.gateway, Engine: engine})
+	server, err := http2.NewServer(codec.ServerOptions{Handler: r.gateway, Engine: engine})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/health"
 	"github.com/grayfed/grayfed/edge/http1"
@@ -30,7 +31,7 @@ type rig struct {
 	catalog *federation.Catalog
 	sub     *federation.Subscription
 	server  *http1.Server
-	engine  *http1.Engine
+	engine  *codec.Engine
 	address string
 	log     *logged
 	conns   atomic.Uint64
@@ -94,7 +95,7 @@ func newRig(t testing.TB, change func(*Options)) *rig {
 
 func newRigOn(t testing.TB, network *wires, change func(*Options)) *rig {
 	t.Helper()
-	r := &rig{t: t, engine: http1.NewEngine(), log: &logged{}, wires: network}
+	r := &rig{t: t, engine: codec.NewEngine(), log: &logged{}, wires: network}
 	r.run(r.engine.Run)
 
 	accessLog, err := observe.NewAccessLog(observe.AccessLogOptions{Output: r.log})
@@ -106,7 +107,7 @@ func newRigOn(t testing.TB, network *wires, change func(*Options)) *rig {
 	options := Options{
 		Topology: route.Topology{Zone: "az1", Region: "east"},
 		NewTransport: func(i *federation.Instance) (Upstream, error) {
-			return http1.NewTransport(http1.TransportOptions{Address: i.Address, Engine: r.engine, Dial: network.dial, ConnectTimeout: 5 * time.Second})
+			return http1.NewTransport(codec.TransportOptions{Address: i.Address, Engine: r.engine, Dial: network.dial, ConnectTimeout: 5 * time.Second})
 		},
 		Monitor: newMonitor(t), Requests: newRequests(t), AccessLog: accessLog,
 	}
@@ -134,7 +135,7 @@ func (r *rig) run(run func(context.Context) error) {
 }
 
 func (r *rig) serve() {
-	server, err := http1.NewServer(http1.Options{Handler: r.gateway, Engine: r.engine})
+	server, err := http1.NewServer(codec.ServerOptions{Handler: r.gateway, Engine: r.engine})
 	if err != nil {
 		r.t.Fatal(err)
 	}

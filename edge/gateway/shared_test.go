@@ -13,6 +13,7 @@ import (
 	xhttp2 "golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -60,11 +61,11 @@ func (o *sharedOrigin) breakAll() int {
 
 // newSharedRig is a gateway that speaks HTTP/2 to its endpoints.
 func newSharedRig(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error)) *rig {
-	engine := http2.NewEngine()
+	engine := codec.NewEngine()
 	r := newRig(t, func(o *Options) {
 		firstByID(o)
 		o.NewTransport = func(i *federation.Instance) (Upstream, error) {
-			return http2.NewTransport(http2.TransportOptions{Address: i.Address, Engine: engine, ConnectTimeout: time.Minute, Dial: dial})
+			return http2.NewTransport(codec.TransportOptions{Address: i.Address, Engine: engine, ConnectTimeout: time.Minute, Dial: dial})
 		}
 	})
 	r.run(engine.Run)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -48,9 +49,9 @@ func serveSockets(listener net.Listener, response []byte) (wait func()) {
 }
 
 // benchPath is clients, server, transport and origin over loopback.
-func benchPath(t testing.TB, engine *Engine) *rig {
+func benchPath(t testing.TB, engine *codec.Engine) *rig {
 	t.Helper()
-	engine.poison = false
+	engine.Poison = false
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +60,7 @@ func benchPath(t testing.TB, engine *Engine) *rig {
 	t.Cleanup(wait)
 	t.Cleanup(func() { _ = listener.Close() })
 	transport := newTestTransport(t, engine, listener.Addr().String(), nil)
-	return newRig(t, Options{Engine: engine, Handler: &proxy{transport: transport}})
+	return newRig(t, codec.ServerOptions{Engine: engine, Handler: &proxy{transport: transport}})
 }
 
 // ask sends the request n times and reads the responses.
@@ -178,7 +179,7 @@ func cpuTime(t testing.TB) time.Duration {
 // descriptor) included.
 func BenchmarkIdleConnections(b *testing.B) {
 	count := min(10_000, (descriptors(b)-100)/2)
-	rig := newRig(b, Options{Handler: handlerFunc(func(x *exchange.Exchange) { x.Response.Status = 204 })})
+	rig := newRig(b, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) { x.Response.Status = 204 })})
 	for b.Loop() {
 		runtime.GC()
 		before := anonymous(b)

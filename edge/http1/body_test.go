@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -194,7 +195,7 @@ func TestCounts(t *testing.T) {
 	})
 	type counts struct{ request, response int64 }
 	seen := make(chan counts, 1)
-	rig, _ := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+	rig, _ := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 		p.done = func(x *exchange.Exchange, err error) {
 			if err != nil {
 				t.Error(err)
@@ -235,7 +236,7 @@ func TestHandlersMistakes(t *testing.T) {
 			x.Response.Header.Set(exchange.FieldXReleaseTag, "b\r\nX-Evil: 1")
 		},
 	} {
-		rig := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+		rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 			serve(x)
 			respondWith(x, 200, "ok")
 			x.Response.Header.Add("X-Good", "1")
@@ -266,7 +267,7 @@ func TestHandlersMistakes(t *testing.T) {
 			x.Response.ContentLength = 3
 		}, true},
 	} {
-		c := newRig(t, Options{Handler: handlerFunc(test.serve)}).dial()
+		c := newRig(t, codec.ServerOptions{Handler: handlerFunc(test.serve)}).dial()
 		c.send(get + "\r\n" + get + "\r\n")
 		response, err := c.tryReceive(http.MethodGet)
 		if test.broken && err == nil || !test.broken && (err != nil || response.status != 500) {

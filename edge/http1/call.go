@@ -5,6 +5,7 @@ import (
 	"io"
 	"syscall"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -20,7 +21,7 @@ const (
 // call is one exchange on a connection to the endpoint, and the response's
 // body. The connection may go on to other calls before this one is released,
 // which is when the response's strings stop being good.
-type call struct {
+type upstreamRequest struct {
 	attempt
 	// The next exchange uses the memory of these fields again.
 	in   inbound
@@ -31,7 +32,7 @@ type call struct {
 // a whole, so that no state of one exchange reaches the next.
 type attempt struct {
 	t *Transport
-	c *upConn // nil once the call has nothing to do with it any more
+	c *upstreamConn // nil once the call has nothing to do with it any more
 	x *exchange.Exchange
 
 	step    callStep
@@ -40,7 +41,7 @@ type attempt struct {
 	wrote   int
 	sendErr syscall.Errno
 
-	outBuffer, inBuffer *buffer
+	outBuffer, inBuffer *codec.Buffer
 	out                 []byte
 	headUntil, deadline int64
 	keep                bool // the endpoint lets the connection be used again
@@ -50,9 +51,12 @@ type attempt struct {
 }
 
 // newCall returns a pooled call for x on c. x.Release puts it back.
-func (t *Transport) newCall(c *upConn, x *exchange.Exchange) *call {
-	call := t.eng.calls.Get().(*call)
-	call.attempt = attempt{t: t, c: c, x: x, reused: c.reused, deadline: t.eng.at(x.Deadline)}
+func (t *Transport) newCall(c *upstreamConn, x *exchange.Exchange) *upstreamRequest {
+	call, _ := t.eng.HTTP1Requests.Get().(*upstreamRequest)
+	if call == nil {
+		call = new(upstreamRequest)
+	}
+	call.attempt = attempt{t: t, c: c, x: x, reused: c.reused, deadline: t.eng.At(x.Deadline)}
 	call.in.s, call.in.r, call.in.w, call.in.done = &c.sock, 0, 0, false
 	c.call = call
 	x.Keep(call)
@@ -61,9 +65,9 @@ func (t *Transport) newCall(c *upConn, x *exchange.Exchange) *call {
 
 // start sends the request and receives the response's head. again: the
 // connection was dead and nothing was sent.
-func (call *call) start() (again bool, failure *exchange.Error) {
+func (call *upstreamRequest) start() (again bool, failure *exchange.Error) {
 	call.prepare()
-	call.headUntil = sooner(call.t.eng.until(call.x.Timeouts.Head), call.deadline)
+	call.headUntil = codec.Sooner(call.t.eng.After(call.x.Timeouts.Head), call.deadline)
 	if failure, again = call.send(); failure == nil && !again {
 		if !call.whole {
 			call.startUpload()
@@ -83,29 +87,29 @@ func (call *call) start() (again bool, failure *exchange.Error) {
 	return again, failure
 }
 
-func (call *call) dropOut() {
+func (call *upstreamRequest) dropOut() {
 	if call.outBuffer != nil {
-		call.t.eng.putBuffer(call.outBuffer)
+		call.t.eng.PutBuffer(call.outBuffer)
 		call.outBuffer, call.out = nil, nil
 	}
 }
 
-func (call *call) takeIn() {
+func (call *upstreamRequest) takeIn() {
 	if call.inBuffer == nil {
-		call.inBuffer = call.t.eng.getBuffer()
-		call.in.buf = call.inBuffer.b
+		call.inBuffer = call.t.eng.GetBuffer(codec.BufferLarge)
+		call.in.buf = call.inBuffer.B
 	}
 }
 
-func (call *call) dropIn() {
+func (call *upstreamRequest) dropIn() {
 	if call.inBuffer != nil {
-		call.t.eng.putBuffer(call.inBuffer)
+		call.t.eng.PutBuffer(call.inBuffer)
 		call.inBuffer, call.in.buf = nil, nil
 	}
 }
 
 // failed says what an error of the connection means.
-func (call *call) failed(phase exchange.Phase, err error) *exchange.Error {
+func (call *upstreamRequest) failed(phase exchange.Phase, err error) *exchange.Error {
 	failure := &exchange.Error{Phase: phase, Fault: exchange.FaultUpstream, Wrote: true, Reused: call.reused, Err: err}
 	switch {
 	case errors.Is(err, exchange.ErrInterrupted):
@@ -129,7 +133,7 @@ func (call *call) failed(phase exchange.Phase, err error) *exchange.Error {
 
 // finish parts the call from its connection, which is used again if the
 // exchange has left it in a known state.
-func (call *call) finish() {
+func (call *upstreamRequest) finish() {
 	c := call.c
 	if c == nil {
 		return
@@ -151,12 +155,12 @@ func (call *call) finish() {
 
 // Release implements [exchange.Releaser]: nobody looks at the response any
 // more.
-func (call *call) Release() {
+func (call *upstreamRequest) Release() {
 	call.keep = call.keep && call.in.done
 	call.finish()
 	call.dropOut()
 	call.dropIn()
 	eng := call.t.eng
 	call.attempt, call.in.ready = attempt{}, nil
-	eng.calls.Put(call)
+	eng.HTTP1Requests.Put(call)
 }

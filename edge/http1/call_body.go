@@ -10,14 +10,14 @@ import (
 )
 
 var (
-	_ exchange.Body           = (*call)(nil)
-	_ exchange.DeadlineSetter = (*call)(nil)
-	_ exchange.Waiter         = (*call)(nil)
-	_ exchange.Releaser       = (*call)(nil)
+	_ exchange.Body           = (*upstreamRequest)(nil)
+	_ exchange.DeadlineSetter = (*upstreamRequest)(nil)
+	_ exchange.Waiter         = (*upstreamRequest)(nil)
+	_ exchange.Releaser       = (*upstreamRequest)(nil)
 )
 
 // Next implements [exchange.Body].
-func (call *call) Next() ([]byte, error) {
+func (call *upstreamRequest) Next() ([]byte, error) {
 	if call.c == nil {
 		if call.in.done {
 			return nil, io.EOF
@@ -57,19 +57,19 @@ func (call *call) Next() ([]byte, error) {
 }
 
 // over reports whether the deadline has passed.
-func (call *call) over() bool {
-	return call.deadline != 0 && call.t.eng.now.Load() >= call.deadline
+func (call *upstreamRequest) over() bool {
+	return call.deadline != 0 && call.t.eng.Now() >= call.deadline
 }
 
 // uploads reports whether the endpoint has taken a part of the request within the
 // idle time: it may then take its time to go on with its response.
-func (call *call) uploads() bool {
-	return call.upload != nil && call.t.eng.now.Load()-call.upload.moved.Load() < int64(call.in.pace.Idle)
+func (call *upstreamRequest) uploads() bool {
+	return call.upload != nil && call.t.eng.Now()-call.upload.moved.Load() < int64(call.in.pace.Idle)
 }
 
 // endedByReset reports whether a response without length ended because the
 // connection was reset, which only the upload has noticed: see upload.reset.
-func (call *call) endedByReset() bool {
+func (call *upstreamRequest) endedByReset() bool {
 	if call.in.kind != bodyUntilClose || call.upload == nil {
 		return false
 	}
@@ -78,13 +78,13 @@ func (call *call) endedByReset() bool {
 }
 
 // Waits implements [exchange.Waiter].
-func (call *call) Waits() bool { return call.in.waits() }
+func (call *upstreamRequest) Waits() bool { return call.in.waits() }
 
 // Buffered implements [exchange.Body].
-func (call *call) Buffered() ([]byte, bool) { return call.in.buffered() }
+func (call *upstreamRequest) Buffered() ([]byte, bool) { return call.in.buffered() }
 
 // Trailer implements [exchange.Body].
-func (call *call) Trailer() *exchange.Fields {
+func (call *upstreamRequest) Trailer() *exchange.Fields {
 	if !call.in.done || call.in.trailer.Len() == 0 {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (call *call) Trailer() *exchange.Fields {
 }
 
 // Close implements [exchange.Body].
-func (call *call) Close() error {
+func (call *upstreamRequest) Close() error {
 	if call.c == nil {
 		return nil
 	}
@@ -104,9 +104,9 @@ func (call *call) Close() error {
 }
 
 // SetDeadline implements [exchange.DeadlineSetter].
-func (call *call) SetDeadline(t time.Time) {
+func (call *upstreamRequest) SetDeadline(t time.Time) {
 	if call.c != nil {
-		call.deadline = call.t.eng.at(t)
+		call.deadline = call.t.eng.At(t)
 		call.in.deadline = call.deadline
 	}
 }

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // receive reads response heads up to the final one.
-func (call *call) receive() *exchange.Error {
+func (call *upstreamRequest) receive() *exchange.Error {
 	c, in, resp := call.c, &call.in, &call.x.Response
 	if call.step == stepReceived {
 		n, err := c.readResult()
@@ -20,14 +21,14 @@ func (call *call) receive() *exchange.Error {
 	} else {
 		call.takeIn()
 	}
-	for interim := (exchange.InterimBudget{}); ; {
+	for interim := (codec.InterimBudget{}); ; {
 		resp.Reset()
 		call.head.reset()
 		n, proto, reason := parseResponse(in.buf[in.r:in.w], resp, &call.head, call.t.limits)
-		if reason == ReasonNone && n > call.t.limits.bytes {
-			reason = ReasonFieldsTooLarge
+		if reason == codec.ReasonNone && n > call.t.limits.bytes {
+			reason = codec.ReasonFieldsTooLarge
 		}
-		if reason != ReasonNone {
+		if reason != codec.ReasonNone {
 			return call.malformed(reason)
 		}
 		if n == needMore {
@@ -51,7 +52,7 @@ func (call *call) receive() *exchange.Error {
 			return call.startBody(proto)
 		}
 		in.r += n
-		if !interim.Spend(n, call.t.eng.now.Load()) {
+		if !interim.Spend(n, call.t.eng.Now()) {
 			return call.failed(exchange.PhaseAwait, errManyInterim)
 		}
 		if resp.Status != 100 && call.x.Interim != nil {
@@ -67,10 +68,10 @@ var errNoResponse = errors.New("connection ended before the response")
 
 // malformed returns the failure for a response head that cannot be passed on. Most fields
 // may repeat what the client has sent, so that they say nothing about the endpoint.
-func (call *call) malformed(reason Reason) *exchange.Error {
+func (call *upstreamRequest) malformed(reason codec.Reason) *exchange.Error {
 	failure := call.failed(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", reason))
 	switch reason {
-	case ReasonStatusLine, ReasonContentLength, ReasonTransferEncoding, ReasonLengthAndEncoding, ReasonConnection:
+	case codec.ReasonStatusLine, codec.ReasonContentLength, codec.ReasonTransferEncoding, codec.ReasonLengthAndEncoding, codec.ReasonConnection:
 	default:
 		failure.Shared = true
 	}
@@ -78,14 +79,14 @@ func (call *call) malformed(reason Reason) *exchange.Error {
 }
 
 // more reads more of a response head.
-func (call *call) more() *exchange.Error {
+func (call *upstreamRequest) more() *exchange.Error {
 	in := &call.in
 	if in.r > 0 {
 		in.w = copy(in.buf, in.buf[in.r:in.w])
 		in.r = 0
 	}
 	if in.w == len(in.buf) || in.w >= call.t.limits.bytes {
-		return call.malformed(ReasonFieldsTooLarge)
+		return call.malformed(codec.ReasonFieldsTooLarge)
 	}
 	until, control := call.headUntil, (*readControl)(nil)
 	if call.upload != nil {
@@ -103,8 +104,8 @@ func (call *call) more() *exchange.Error {
 // it announces, -1 for none: RFC 9112, section 6.3.
 func responseFraming(method string, status int, h *head) (bodyKind, int64) {
 	announced := int64(-1)
-	if h.lengths > 0 {
-		announced = h.length
+	if h.Lengths > 0 {
+		announced = h.Length
 	}
 	switch {
 	case exchange.Bodyless(method, status):
@@ -119,9 +120,9 @@ func responseFraming(method string, status int, h *head) (bodyKind, int64) {
 }
 
 // startBody prepares the body that follows a final response's head.
-func (call *call) startBody(proto exchange.Proto) *exchange.Error {
+func (call *upstreamRequest) startBody(proto exchange.Proto) *exchange.Error {
 	in, resp := &call.in, &call.x.Response
-	in.pace, in.deadline, in.control = exchange.Pace{Idle: call.x.Timeouts.Idle}, call.deadline, nil
+	in.pace, in.deadline, in.control = codec.Pace{Idle: call.x.Timeouts.Idle}, call.deadline, nil
 	call.keep = call.head.persistent(proto)
 	kind, announced := responseFraming(call.x.Request.Method, resp.Status, &call.head)
 	in.start(kind, announced)
@@ -134,7 +135,7 @@ func (call *call) startBody(proto exchange.Proto) *exchange.Error {
 			call.keep = call.keep && announced <= 0 && call.head.codings == 0
 		}
 	case bodyChunked:
-		if reason := in.decodeAhead(); reason != ReasonNone {
+		if reason := in.decodeAhead(); reason != codec.ReasonNone {
 			return call.failed(exchange.PhaseReceive, fmt.Errorf("malformed response: %w", reason))
 		}
 	case bodyUntilClose:

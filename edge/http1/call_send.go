@@ -5,16 +5,17 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // prepare writes the request into the out buffer, with its body if all of it has
 // arrived.
-func (call *call) prepare() {
+func (call *upstreamRequest) prepare() {
 	req := &call.x.Request
-	call.outBuffer = call.t.eng.getBuffer()
+	call.outBuffer = call.t.eng.GetBuffer(codec.BufferLarge)
 	kind, length := requestFraming(req)
-	out := appendRequest(call.outBuffer.b[:0], req, call.t.options.Address, kind, length)
+	out := appendRequest(call.outBuffer.B[:0], req, call.t.options.Address, kind, length)
 	call.whole = kind == bodyNone
 	if kind != bodyNone {
 		var piece []byte
@@ -91,7 +92,7 @@ var errBeforeRequest = errors.New("endpoint answered or closed before the reques
 
 // send writes the request as far as it is known, and waits for the response
 // if it is known completely.
-func (call *call) send() (failure *exchange.Error, again bool) {
+func (call *upstreamRequest) send() (failure *exchange.Error, again bool) {
 	c := call.c
 	if c.raw != nil {
 		c.limit(call.headUntil, nil)

@@ -1,6 +1,10 @@
 package http1
 
-import "io"
+import (
+	"io"
+
+	"github.com/grayfed/grayfed/edge/codec"
+)
 
 // chunkState is what a chunked body goes on with.
 type chunkState uint8
@@ -17,7 +21,7 @@ func (in *inbound) nextChunked() ([]byte, error) {
 	for {
 		piece, more, reason := in.decode()
 		switch {
-		case reason != ReasonNone:
+		case reason != codec.ReasonNone:
 			return nil, reason
 		case len(piece) > 0:
 			return piece, nil
@@ -34,11 +38,11 @@ func (in *inbound) nextChunked() ([]byte, error) {
 // decodeAhead decodes what has arrived already, moving the data of its chunks
 // together, so that a small chunked body is known to be well formed, and can
 // be sent twice, before anything is done about the message.
-func (in *inbound) decodeAhead() Reason {
+func (in *inbound) decodeAhead() codec.Reason {
 	to := in.r
 	for !in.done {
 		piece, more, reason := in.decode()
-		if reason != ReasonNone {
+		if reason != codec.ReasonNone {
 			return reason
 		}
 		if more {
@@ -48,19 +52,19 @@ func (in *inbound) decodeAhead() Reason {
 		to += len(piece)
 	}
 	in.ready = in.buf[in.floor:to]
-	return ReasonNone
+	return codec.ReasonNone
 }
 
 // decode takes one step through buf[r:w]: it returns data, or that more bytes
 // are needed, or neither when a line was taken.
-func (in *inbound) decode() (piece []byte, more bool, reason Reason) {
+func (in *inbound) decode() (piece []byte, more bool, reason codec.Reason) {
 	b := in.buf[in.r:in.w]
 	switch in.state {
 	case chunkSize:
 		return in.decodeSize(b)
 	case chunkData:
 		if len(b) == 0 {
-			return nil, true, ReasonNone
+			return nil, true, codec.ReasonNone
 		}
 		if int64(len(b)) > in.left {
 			b = b[:in.left]
@@ -69,17 +73,17 @@ func (in *inbound) decode() (piece []byte, more bool, reason Reason) {
 		if in.left -= int64(len(b)); in.left == 0 {
 			in.state = chunkDataEnd
 		}
-		return b, false, ReasonNone
+		return b, false, codec.ReasonNone
 	case chunkDataEnd:
 		if len(b) > 0 && b[0] != '\r' || len(b) > 1 && b[1] != '\n' {
-			return nil, false, ReasonChunk
+			return nil, false, codec.ReasonChunk
 		}
 		if len(b) < 2 {
-			return nil, true, ReasonNone
+			return nil, true, codec.ReasonNone
 		}
 		in.r += 2
 		in.state = chunkSize
-		return nil, false, ReasonNone
+		return nil, false, codec.ReasonNone
 	default:
 		return in.decodeTrailer(b)
 	}
@@ -87,7 +91,7 @@ func (in *inbound) decode() (piece []byte, more bool, reason Reason) {
 
 // decodeSize reads "size [extensions] CRLF". Extensions are checked for
 // control characters and dropped: RFC 9112, section 7.1.1.
-func (in *inbound) decodeSize(b []byte) (piece []byte, more bool, reason Reason) {
+func (in *inbound) decodeSize(b []byte) (piece []byte, more bool, reason codec.Reason) {
 	var size int64
 	i := 0
 	for ; i < len(b); i++ {
@@ -96,22 +100,22 @@ func (in *inbound) decodeSize(b []byte) (piece []byte, more bool, reason Reason)
 			break
 		}
 		if size > (1<<63-1)>>4 || i == 16 {
-			return nil, false, ReasonChunk
+			return nil, false, codec.ReasonChunk
 		}
 		size = size<<4 | digit
 	}
 	if i == len(b) {
-		return nil, true, ReasonNone
+		return nil, true, codec.ReasonNone
 	}
 	if i == 0 || (b[i] != '\r' && b[i] != ';') {
-		return nil, false, ReasonChunk
+		return nil, false, codec.ReasonChunk
 	}
-	i = skipText(b, i)
+	i = codec.SkipText(b, i)
 	if i > maxChunkLine || (i < len(b) && b[i] != '\r') || (i+1 < len(b) && b[i+1] != '\n') {
-		return nil, false, ReasonChunk
+		return nil, false, codec.ReasonChunk
 	}
 	if i+1 >= len(b) {
-		return nil, true, ReasonNone
+		return nil, true, codec.ReasonNone
 	}
 	in.r += i + 2
 	in.left = size
@@ -119,29 +123,42 @@ func (in *inbound) decodeSize(b []byte) (piece []byte, more bool, reason Reason)
 	if size == 0 {
 		in.state = chunkTrailer
 	}
-	return nil, false, ReasonNone
+	return nil, false, codec.ReasonNone
 }
 
-func (in *inbound) decodeTrailer(b []byte) (piece []byte, more bool, reason Reason) {
+func (in *inbound) decodeTrailer(b []byte) (piece []byte, more bool, reason codec.Reason) {
 	if len(b) >= 2 && b[0] == '\r' && b[1] == '\n' { // the usual case: none
 		in.r += 2
 		in.done = true
-		return nil, false, ReasonNone
+		return nil, false, codec.ReasonNone
 	}
 	in.trailer.Reset()
 	in.trailers.reset()
 	n, reason := parseFields(b, 0, &in.trailer, &in.trailers, maxTrailerFields)
-	if reason == ReasonTooManyFields || n > maxTrailer || (n == needMore && len(b) > maxTrailer) {
-		return nil, false, ReasonTrailer
+	if reason == codec.ReasonTooManyFields || n > maxTrailer || (n == needMore && len(b) > maxTrailer) {
+		return nil, false, codec.ReasonTrailer
 	}
-	if reason != ReasonNone {
+	if reason != codec.ReasonNone {
 		return nil, false, reason
 	}
 	if n == needMore {
-		return nil, true, ReasonNone
+		return nil, true, codec.ReasonNone
 	}
 	in.r += n
 	in.done = true
 	in.trailer.KeepTrailers() // framing fields were not among them in the first place
-	return nil, false, ReasonNone
+	return nil, false, codec.ReasonNone
+}
+
+func hexValue(c byte) int64 {
+	switch {
+	case '0' <= c && c <= '9':
+		return int64(c - '0')
+	case 'a' <= c && c <= 'f':
+		return int64(c - 'a' + 10)
+	case 'A' <= c && c <= 'F':
+		return int64(c - 'A' + 10)
+	default:
+		return -1
+	}
 }

@@ -12,13 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	hold, serving := make(chan struct{}), make(chan struct{})
-	rig := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+	rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 		if x.Request.Path == "/held" {
 			serving <- struct{}{}
 			<-hold
@@ -59,7 +60,7 @@ func TestDrain(t *testing.T) {
 // TestDrainWaitsForRequests: a request that is on its way when a drain begins is
 // answered.
 func TestDrainWaitsForRequests(t *testing.T) {
-	rig := newRig(t, Options{Engine: newStillEngine(), Handler: handlerFunc(echo)}) // its grace does not end
+	rig := newRig(t, codec.ServerOptions{Engine: newStillEngine(), Handler: handlerFunc(echo)}) // its grace does not end
 	c := rig.dial()
 	conn := rig.waiting()
 	drained := make(chan error, 1)
@@ -79,8 +80,8 @@ func TestDrainWaitsForRequests(t *testing.T) {
 func TestDrainAfterAPause(t *testing.T) {
 	const pause = 3 * time.Second
 	engine := newStillEngine()
-	engine.base = engine.base.Add(-pause) // its clock has not moved for so long
-	rig := newRig(t, Options{Engine: engine, Handler: handlerFunc(echo)})
+	engine.Epoch = engine.Epoch.Add(-pause) // its clock has not moved for so long
+	rig := newRig(t, codec.ServerOptions{Engine: engine, Handler: handlerFunc(echo)})
 	c := rig.dial()
 	conn := rig.waiting()
 	drained := make(chan error, 1)
@@ -89,7 +90,7 @@ func TestDrainAfterAPause(t *testing.T) {
 		until := conn.idle.until.Load()
 		return until != 0 && conn.readUntil.Load() == until
 	})
-	engine.sweepAll(engine.base.Add(pause), nil)
+	engine.Tick(engine.Epoch.Add(pause))
 	if conn.readUntil.Load() == expired {
 		t.Error("its grace is over at once")
 	}
@@ -102,7 +103,7 @@ func TestDrainAfterAPause(t *testing.T) {
 func TestDrainCutsWhatLasts(t *testing.T) {
 	origin := newOrigin(t, func(o *origin, nc net.Conn) { o.readUntil(nc, "never") })
 	var ended chan outcome
-	rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) { ended = outcomes(p) })
+	rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) { ended = outcomes(p) })
 	c := rig.dial()
 	c.send(get + "\r\n")
 	eventually(t, "the request is under way", func() bool { return origin.bytes.Load() > 0 })
@@ -133,7 +134,7 @@ func TestNothingIsServedAfterTheCut(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	for range 20 {
-		server, err := NewServer(Options{Engine: newStillEngine(), Handler: handlerFunc(echo)})
+		server, err := NewServer(codec.ServerOptions{Engine: newStillEngine(), Handler: handlerFunc(echo)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,10 +153,10 @@ func TestNothingIsServedAfterTheCut(t *testing.T) {
 // is cancelled all the same.
 func TestCutAsARequestBegins(t *testing.T) {
 	causes := make(chan error, 1)
-	rig := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) { causes <- x.Cause() })})
+	rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) { causes <- x.Cause() })})
 	c := rig.dial()
 	eventually(t, "it is accepted", func() bool { return rig.server.Stats().Idle == 1 })
-	rig.server.all()[0].stopped.Store(true) // cut does so first
+	rig.server.Conns()[0].stopped.Store(true) // cut does so first
 	c.send(get + "\r\n")
 	if cause := <-causes; !errors.Is(cause, errDrained) {
 		t.Errorf("cancelled by %v", cause)
@@ -166,7 +167,7 @@ func TestCutAsARequestBegins(t *testing.T) {
 // its next response.
 func TestCloseGradually(t *testing.T) {
 	engine := newStillEngine()
-	rig := newRig(t, Options{Engine: engine, Handler: handlerFunc(echo)})
+	rig := newRig(t, codec.ServerOptions{Engine: engine, Handler: handlerFunc(echo)})
 	c := rig.dial()
 	rig.server.CloseGradually(10 * time.Second)
 	for _, due := range []bool{false, true} {
@@ -192,7 +193,7 @@ func TestRequestAsTheWaitEnds(t *testing.T) {
 			listener = tls.NewListener(wrappingListener{listener}, &tls.Config{Certificates: origin.TLS.Certificates})
 		}
 		engine := newStillEngine()
-		rig := newRigOn(t, listener, exchange.Conn{ID: 1}, Options{Engine: engine, IdleTimeout: time.Second, Handler: handlerFunc(echo)})
+		rig := newRigOn(t, listener, exchange.Conn{ID: 1}, codec.ServerOptions{Engine: engine, IdleTimeout: time.Second, Handler: handlerFunc(echo)})
 		for range 300 {
 			c := rig.dial()
 			if secure {
@@ -208,7 +209,7 @@ func TestRequestAsTheWaitEnds(t *testing.T) {
 				t.Fatalf("TLS %t: %+v", secure, response)
 			}
 			_ = c.Close()
-			eventually(t, "the connection has ended", func() bool { return len(rig.server.all()) == 0 })
+			eventually(t, "the connection has ended", func() bool { return len(rig.server.Conns()) == 0 })
 		}
 	}
 }

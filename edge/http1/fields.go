@@ -1,10 +1,10 @@
 package http1
 
 import (
-	"encoding/binary"
-	"math/bits"
 	"strings"
+	"unsafe"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -14,17 +14,14 @@ const maxNamed = 16
 // head is what the fields of a message say about its framing and its
 // connection: everything that is not passed on.
 type head struct {
-	hosts, lengths, codings int
-	host                    string
-	length                  int64
-	badLength, badCoding    bool
+	codec.HopFields
+	codings   int // number of Transfer-Encoding fields
+	badCoding bool
 
 	closes, keepAlive, upgrades bool   // options of Connection
 	upgrade                     string // the only protocol of Upgrade, if there is one
 	upgradeFields               int
-	expects, badExpect          bool
 	teTrailers                  bool
-	trailer                     string // the last Trailer field
 
 	named   []string // fields that Connection names
 	badConn bool
@@ -40,18 +37,16 @@ const needMore = 0
 // parseFields reads field lines from b[i:] up to and including the empty line.
 // It returns the index behind it, or needMore. Fields that frame the message
 // or belong to the connection go to h, the rest to f, as views into b.
-func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (int, Reason) {
+func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (int, codec.Reason) {
 	count := 0
 	for {
 		if i >= len(b) {
-			return needMore, ReasonNone
+			return needMore, codec.ReasonNone
 		}
 		start := i
-		for i < len(b) && is(b[i], classToken) {
-			i++
-		}
+		i = codec.Skip(view(b), i, codec.ClassToken)
 		if i == len(b) {
-			return needMore, ReasonNone
+			return needMore, codec.ReasonNone
 		}
 		if b[i] != ':' || i == start {
 			return endOfFields(b, i, start)
@@ -60,7 +55,7 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 		for i++; i < len(b) && (b[i] == ' ' || b[i] == '\t'); i++ {
 		}
 		from := i
-		i = skipText(b, i)
+		i = codec.SkipText(b, i)
 		if i+1 >= len(b) {
 			return needMore, lineSoFar(b, i)
 		}
@@ -73,10 +68,10 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 		}
 		i += 2
 		if count++; count > maxFields {
-			return needMore, ReasonTooManyFields
+			return needMore, codec.ReasonTooManyFields
 		}
 		field := exchange.Field{Name: name, Value: view(b[from:to]), ID: exchange.LookupField(name), Valid: true}
-		if isFraming(field.ID) {
+		if codec.IsHopByHop(field.ID) {
 			h.take(field)
 		} else {
 			f.Append(field)
@@ -86,79 +81,45 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 
 // endOfFields judges what is not a name and a colon: the empty line that ends
 // the fields, or an error.
-func endOfFields(b []byte, i, start int) (int, Reason) {
+func endOfFields(b []byte, i, start int) (int, codec.Reason) {
 	if i > start {
-		return needMore, ReasonFieldName
+		return needMore, codec.ReasonFieldName
 	}
 	switch b[i] {
 	case '\r':
 		if i+1 == len(b) {
-			return needMore, ReasonNone
+			return needMore, codec.ReasonNone
 		}
 		if b[i+1] != '\n' {
-			return needMore, ReasonBareCR
+			return needMore, codec.ReasonBareCR
 		}
-		return i + 2, ReasonNone
+		return i + 2, codec.ReasonNone
 	case '\n':
-		return needMore, ReasonBareLF
+		return needMore, codec.ReasonBareLF
 	case ' ', '\t':
-		return needMore, ReasonFolded
+		return needMore, codec.ReasonFolded
 	default:
-		return needMore, ReasonFieldName
+		return needMore, codec.ReasonFieldName
 	}
 }
 
-func badLineEnd(c byte) Reason {
+func badLineEnd(c byte) codec.Reason {
 	switch c {
 	case '\r':
-		return ReasonBareCR
+		return codec.ReasonBareCR
 	case '\n':
-		return ReasonBareLF
+		return codec.ReasonBareLF
 	default:
-		return ReasonFieldValue
+		return codec.ReasonFieldValue
 	}
 }
 
 // lineSoFar judges the last byte at hand, if there is one.
-func lineSoFar(b []byte, i int) Reason {
+func lineSoFar(b []byte, i int) codec.Reason {
 	if i < len(b) && b[i] != '\r' {
 		return badLineEnd(b[i])
 	}
-	return ReasonNone
-}
-
-// skipText returns the index of the first byte from i on that may not stand
-// in a field value: a control character other than a tab. It looks at eight
-// bytes at a time.
-func skipText(b []byte, i int) int {
-	const ones, highs = 0x0101010101010101, 0x8080808080808080
-	for ; i+8 <= len(b); i += 8 {
-		word := binary.LittleEndian.Uint64(b[i:])
-		// The high bit of each byte below 0x20, and of each that is 0x7f.
-		// A borrow can only mark bytes above the first true one.
-		del := word ^ 0x7f*ones
-		marks := ((word-0x20*ones) & ^word | (del-ones) & ^del) & highs
-		if marks == 0 {
-			continue
-		}
-		at := i + bits.TrailingZeros64(marks)/8
-		if b[at] != '\t' {
-			return at
-		}
-		i = at + 1 - 8
-	}
-	for ; i < len(b); i++ {
-		if c := b[i]; (c < ' ' && c != '\t') || c == 0x7f {
-			return i
-		}
-	}
-	return i
-}
-
-// isFraming reports whether a field ends at this hop. Their ids are
-// neighbours, except for Expect.
-func isFraming(id exchange.FieldID) bool {
-	return id-exchange.FieldHost <= exchange.FieldContentLength-exchange.FieldHost || id == exchange.FieldExpect
+	return codec.ReasonNone
 }
 
 // take notes a field that ends here. Faults are noted too and judged once all
@@ -166,14 +127,6 @@ func isFraming(id exchange.FieldID) bool {
 func (h *head) take(field exchange.Field) {
 	value := field.Value
 	switch field.ID {
-	case exchange.FieldHost:
-		h.hosts++
-		h.host = value
-	case exchange.FieldContentLength:
-		h.lengths++
-		n, ok := parseLength(value)
-		h.length = n
-		h.badLength = h.badLength || !ok
 	case exchange.FieldTransferEncoding:
 		h.codings++
 		h.badCoding = h.badCoding || !exchange.EqualFold(value, "chunked")
@@ -182,21 +135,14 @@ func (h *head) take(field exchange.Field) {
 	case exchange.FieldUpgrade:
 		h.upgradeFields++
 		h.upgrade = value
-	case exchange.FieldExpect:
-		if exchange.EqualFold(value, "100-continue") {
-			h.expects = true
-		} else {
-			h.badExpect = true
-		}
 	case exchange.FieldTE:
 		for rest := value; rest != ""; {
 			var coding string
 			coding, rest, _ = strings.Cut(rest, ",")
-			h.teTrailers = h.teTrailers || exchange.EqualFold(trim(coding), "trailers")
+			h.teTrailers = h.teTrailers || exchange.EqualFold(codec.TrimSpace(coding), "trailers")
 		}
-	case exchange.FieldTrailer:
-		h.trailer = value
-	default: // Keep-Alive and Proxy-* end here
+	default:
+		h.Add(field.ID, value)
 	}
 }
 
@@ -204,7 +150,7 @@ func (h *head) takeConnection(value string) {
 	for rest := value; rest != ""; {
 		var option string
 		option, rest, _ = strings.Cut(rest, ",")
-		option = trim(option)
+		option = codec.TrimSpace(option)
 		switch {
 		case option == "":
 		case exchange.EqualFold(option, "keep-alive"):
@@ -213,7 +159,7 @@ func (h *head) takeConnection(value string) {
 			h.closes = true
 		case exchange.EqualFold(option, "upgrade"):
 			h.upgrades = true
-		case !isToken(option) || len(h.named) == maxNamed:
+		case !codec.IsToken(option) || len(h.named) == maxNamed:
 			h.badConn = true
 		default:
 			h.named = append(h.named, option)
@@ -231,18 +177,18 @@ func (h *head) dropNamed(f *exchange.Fields) {
 
 // framing checks what Content-Length and Transfer-Encoding say together; the
 // strictest reading of RFC 9112, section 6.3.
-func (h *head) framing(proto exchange.Proto) Reason {
+func (h *head) framing(proto exchange.Proto) codec.Reason {
 	switch {
-	case h.codings > 0 && h.lengths > 0:
-		return ReasonLengthAndEncoding
+	case h.codings > 0 && h.Lengths > 0:
+		return codec.ReasonLengthAndEncoding
 	case h.codings > 1 || h.badCoding || (h.codings > 0 && proto != exchange.HTTP11):
-		return ReasonTransferEncoding
-	case h.lengths > 1 || h.badLength:
-		return ReasonContentLength
+		return codec.ReasonTransferEncoding
+	case h.BadLength:
+		return codec.ReasonContentLength
 	case h.badConn:
-		return ReasonConnection
+		return codec.ReasonConnection
 	}
-	return ReasonNone
+	return codec.ReasonNone
 }
 
 // persistent reports whether the sender lets the connection be used again.
@@ -260,9 +206,11 @@ func (h *head) switchTo() string {
 	if !h.upgrades || h.upgradeFields != 1 {
 		return ""
 	}
-	name, _, _ := strings.Cut(h.upgrade, "/")
-	if !isToken(name) || exchange.EqualFold(name, "h2c") || exchange.EqualFold(name, "HTTP") || exchange.EqualFold(name, "TLS") {
+	if name, _, _ := strings.Cut(h.upgrade, "/"); !codec.MayUpgradeTo(name) {
 		return ""
 	}
 	return h.upgrade
 }
+
+// view is b as a string without a copy; it changes when b does.
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -29,7 +30,7 @@ func (w *writes) Write(p []byte) (int, error) {
 // TestPieceGoesWithTheHead: a piece that has come is written together with the
 // head, whoever the body belongs to.
 func TestPieceGoesWithTheHead(t *testing.T) {
-	server, err := NewServer(Options{Engine: newTestEngine(t), Handler: handlerFunc(func(x *exchange.Exchange) {
+	server, err := NewServer(codec.ServerOptions{Engine: newTestEngine(t), Handler: handlerFunc(func(x *exchange.Exchange) {
 		body := new(arrived)
 		body.Set([]byte("hello"))
 		x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, 5, body

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -127,11 +128,11 @@ func FuzzServerConn(f *testing.F) {
 	for _, refusal := range refusals {
 		f.Add([]byte(refusal.request), []byte{50, 3})
 	}
-	engine := NewEngine()
-	engine.poison = true
+	engine := codec.NewEngine()
+	engine.Poison = true
 	f.Fuzz(func(t *testing.T, data, pieces []byte) {
 		h, nc := new(echoHandler), &scriptedConn{in: data, pieces: pieces}
-		server, err := NewServer(Options{Engine: engine, Handler: h})
+		server, err := NewServer(codec.ServerOptions{Engine: engine, Handler: h})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -162,7 +163,7 @@ func wholeResponse(data []byte, method string) (whole, again bool) {
 		var h head
 		n, proto, reason := parseResponse(data, &resp, &h, testLimits)
 		switch {
-		case n == needMore || reason != ReasonNone || resp.Status == 101:
+		case n == needMore || reason != codec.ReasonNone || resp.Status == 101:
 			return false, false
 		case resp.Status < 200:
 			data = data[n:]
@@ -184,8 +185,8 @@ func FuzzTransportConn(f *testing.F) {
 		f.Add([]byte(response), []byte(plainOK), []byte{200}, byte(1))
 	}
 	f.Add([]byte(plainOK), []byte(nil), []byte(nil), byte(2))
-	engine := NewEngine()
-	engine.poison = true
+	engine := codec.NewEngine()
+	engine.Poison = true
 	f.Fuzz(func(t *testing.T, first, behind, pieces []byte, kind byte) {
 		if len(first) > 8<<10 || len(behind) > 8<<10 {
 			return
@@ -201,7 +202,7 @@ func FuzzTransportConn(f *testing.F) {
 		var ends []*net.UnixConn
 		var serving sync.WaitGroup
 		e := &scriptedEndpoint{first: first, pieces: pieces, ends: !whole, spoken: make(chan struct{})}
-		transport := newTestTransport(t, engine, "a.test:80", func(o *TransportOptions) {
+		transport := newTestTransport(t, engine, "a.test:80", func(o *codec.TransportOptions) {
 			o.Dial = func(context.Context, string, string) (net.Conn, error) {
 				near, far := socketPair(t)
 				ends = append(ends, far)

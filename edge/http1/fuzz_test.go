@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -143,10 +144,10 @@ func FuzzChunked(f *testing.F) {
 			return
 		}
 		body, rest, done, reason := decodeInPieces(data, len(data)+1)
-		if b, r, d, why := decodeInPieces(data, max(size, 1)); b != body || d != done || (why == ReasonNone) != (reason == ReasonNone) || reason == ReasonNone && r != rest {
+		if b, r, d, why := decodeInPieces(data, max(size, 1)); b != body || d != done || (why == codec.ReasonNone) != (reason == codec.ReasonNone) || reason == codec.ReasonNone && r != rest {
 			t.Errorf("%q in pieces of %d: %q %q %t %v; at once: %q %q %t %v", data, size, b, r, d, why, body, rest, done, reason)
 		}
-		if reason != ReasonNone {
+		if reason != codec.ReasonNone {
 			return
 		}
 		other, err := io.ReadAll(httputil.NewChunkedReader(bytes.NewReader(data)))
@@ -157,13 +158,13 @@ func FuzzChunked(f *testing.F) {
 }
 
 // decodeInPieces decodes a chunked body of which size bytes arrive at a time.
-func decodeInPieces(data []byte, size int) (body, rest string, done bool, reason Reason) {
+func decodeInPieces(data []byte, size int) (body, rest string, done bool, reason codec.Reason) {
 	in := inbound{buf: make([]byte, len(data))}
 	in.start(bodyChunked, 0)
 	var all []byte
 	for !in.done {
 		piece, more, reason := in.decode()
-		if reason != ReasonNone {
+		if reason != codec.ReasonNone {
 			return string(all), "", false, reason
 		}
 		all = append(all, piece...)
@@ -174,7 +175,7 @@ func decodeInPieces(data []byte, size int) (body, rest string, done bool, reason
 			in.w += copy(in.buf[in.w:], data[in.w:min(in.w+size, len(data))])
 		}
 	}
-	return string(all), string(data[in.r:]), in.done, ReasonNone
+	return string(all), string(data[in.r:]), in.done, codec.ReasonNone
 }
 
 // FuzzServer sends arbitrary bytes in arbitrary pieces to a server. The
@@ -214,7 +215,7 @@ func allRequests(data []byte) (all []string, more bool) {
 		n, reason := parseRequest(data, &req, &h, testLimits)
 		m, _, ok := ownRequest(data)
 		if !ok {
-			return all, n != needMore && reason == ReasonNone
+			return all, n != needMore && reason == codec.ReasonNone
 		}
 		all = append(all, m.method+" "+m.target+" "+m.body)
 		if !h.persistent(req.Proto) {
@@ -226,9 +227,9 @@ func allRequests(data []byte) (all []string, more bool) {
 
 // serveBytes returns the requests that a handler was given, complete ones
 // first.
-func serveBytes(t *testing.T, engine *Engine, data, pieces []byte) (seen []string) {
+func serveBytes(t *testing.T, engine *codec.Engine, data, pieces []byte) (seen []string) {
 	t.Helper()
-	server, err := NewServer(Options{Engine: engine, Handler: handlerFunc(func(x *exchange.Exchange) {
+	server, err := NewServer(codec.ServerOptions{Engine: engine, Handler: handlerFunc(func(x *exchange.Exchange) {
 		echo(x)
 		target := x.Request.Path
 		if x.Request.HasQuery {

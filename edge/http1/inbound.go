@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -19,6 +20,7 @@ const (
 )
 
 const (
+	bufferSize = codec.LargeBufferSize
 	// maxChunkLine bounds a chunk's size and extensions.
 	maxChunkLine = 256
 	// maxTrailer bounds a trailer section in bytes, maxTrailerFields in fields.
@@ -42,7 +44,7 @@ type inbound struct {
 	taken bool  // a piece was given out
 	left  int64 // of the body, or of the chunk
 	// pace and deadline bound each wait for bytes.
-	pace     exchange.Pace
+	pace     codec.Pace
 	deadline int64
 	control  *readControl // ends or shortens these waits; may be nil
 	trailer  exchange.Fields
@@ -60,7 +62,7 @@ func (in *inbound) start(kind bodyKind, length int64) {
 }
 
 // next returns the next piece of the body, good until the next call, or
-// io.EOF at its end. Other errors are those of [sock.read], a [Reason], and
+// io.EOF at its end. Other errors are those of [sock.read], a [codec.Reason], and
 // io.ErrUnexpectedEOF.
 func (in *inbound) next() ([]byte, error) {
 	in.taken = true
@@ -122,11 +124,11 @@ func (in *inbound) fill() error {
 	if in.w == len(in.buf) {
 		// Room is kept for the largest chunk line and trailer section, so that
 		// the verdict is the same wherever the sender's pieces end.
-		return ReasonTrailer
+		return codec.ReasonTrailer
 	}
-	began := in.s.eng.now.Load()
-	n, err := in.s.read(in.buf[in.w:], sooner(in.s.eng.until(in.pace.Left()), in.deadline), in.control)
-	in.pace.Received(n, time.Duration(in.s.eng.now.Load()-began))
+	began := in.s.eng.Now()
+	n, err := in.s.read(in.buf[in.w:], codec.Sooner(in.s.eng.After(in.pace.Left()), in.deadline), in.control)
+	in.pace.Received(n, time.Duration(in.s.eng.Now()-began))
 	in.w += n
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -36,7 +37,7 @@ type model struct {
 // what the script says: see [modelClient.check].
 func TestModel(t *testing.T) {
 	m := &model{t: t}
-	options := Options{Engine: newTestEngine(t), Handler: m}
+	options := codec.ServerOptions{Engine: newTestEngine(t), Handler: m}
 	endpoint := newOrigin(t, m.endpoint)
 	m.transport = newTestTransport(t, options.Engine, endpoint.address, nil)
 	listener, err := net.Listen("unix", "@"+t.TempDir())
@@ -56,11 +57,11 @@ func TestModel(t *testing.T) {
 // TestModelOverTLS is TestModel with TLS on both sides.
 func TestModelOverTLS(t *testing.T) {
 	m := &model{t: t}
-	r := newTLSRig(t, nil, func(o *Options, _ *TransportOptions, _ *proxy) { o.Handler = m })
+	r := newTLSRig(t, nil, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) { o.Handler = m })
 	m.secure = r.origin.TLS
 	trusts := &tls.Config{RootCAs: r.roots, ServerName: tlsName, ClientSessionCache: tls.NewLRUClientSessionCache(0)}
 	endpoint := newOrigin(t, m.endpoint)
-	m.transport = newTestTransport(t, r.engine, endpoint.address, func(o *TransportOptions) { o.TLS = trusts })
+	m.transport = newTestTransport(t, r.engine, endpoint.address, func(o *codec.TransportOptions) { o.TLS = trusts })
 	m.run(max(*sequences/20, 1), func(*sequence) (net.Conn, error) {
 		nc, err := dialTCP(r.address)
 		if err != nil {

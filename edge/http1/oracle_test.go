@@ -12,6 +12,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -43,7 +44,7 @@ func ownRequest(data []byte) (m message, named []string, ok bool) {
 	var req exchange.Request
 	var h head
 	n, reason := parseRequest(data, &req, &h, testLimits)
-	if n == needMore || reason != ReasonNone {
+	if n == needMore || reason != codec.ReasonNone {
 		return m, nil, false
 	}
 	m = message{method: req.Method, target: req.Path, authority: req.Authority, http10: req.Proto == exchange.HTTP10}
@@ -61,7 +62,7 @@ func ownResponse(data []byte, method string) (m message, named []string, ok bool
 	var resp exchange.Response
 	var h head
 	n, proto, reason := parseResponse(data, &resp, &h, testLimits)
-	if n == needMore || reason != ReasonNone {
+	if n == needMore || reason != codec.ReasonNone {
 		return m, nil, false
 	}
 	m = message{status: resp.Status, http10: proto == exchange.HTTP10, fields: ownFields(&resp.Header)}
@@ -88,7 +89,7 @@ func ownBody(data []byte, n int, kind bodyKind, length int64, m *message) bool {
 		m.body = string(data[n : n+int(length)])
 		in.r += int(length)
 	case bodyChunked:
-		if in.decodeAhead() != ReasonNone || !in.done {
+		if in.decodeAhead() != codec.ReasonNone || !in.done {
 			return false
 		}
 		m.body, m.trailer = string(in.ready), ownFields(&in.trailer)
@@ -101,7 +102,7 @@ func ownBody(data []byte, n int, kind bodyKind, length int64, m *message) bool {
 }
 
 // endsHere are the fields that [isFraming] takes out.
-func endsHere(name string) bool { return isFraming(exchange.LookupField(name)) }
+func endsHere(name string) bool { return codec.IsHopByHop(exchange.LookupField(name)) }
 
 func httpFields(header http.Header) map[string][]string {
 	all := make(map[string][]string)

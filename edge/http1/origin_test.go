@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // origin is a raw endpoint: it keeps what it really received and answers as
@@ -147,11 +149,11 @@ func happens(holds func() bool) bool {
 const plainOK = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 // newProxyRig is a server whose handler forwards everything to address.
-func newProxyRig(t testing.TB, address string, change func(*Options, *TransportOptions, *proxy)) (*rig, *Transport) {
+func newProxyRig(t testing.TB, address string, change func(*codec.ServerOptions, *codec.TransportOptions, *proxy)) (*rig, *Transport) {
 	t.Helper()
 	engine := newTestEngine(t)
-	options := Options{Engine: engine}
-	transportOptions := TransportOptions{Address: address, Engine: engine, ConnectTimeout: 5 * time.Second}
+	options := codec.ServerOptions{Engine: engine}
+	transportOptions := codec.TransportOptions{Address: address, Engine: engine, ConnectTimeout: 5 * time.Second}
 	handler := &proxy{}
 	if change != nil {
 		change(&options, &transportOptions, handler)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/federation/guard"
 )
@@ -115,7 +116,7 @@ func TestPanics(t *testing.T) {
 				}
 			}
 		}
-		r := newRig(t, Options{Engine: engine, Handler: &proxy{
+		r := newRig(t, codec.ServerOptions{Engine: engine, Handler: &proxy{
 			transport: transport, prepare: planted(test.before), served: planted(test.after),
 			done: func(x *exchange.Exchange, _ error) { done.Add(1); planted(test.done)(x) },
 		}})

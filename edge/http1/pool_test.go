@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -17,7 +18,7 @@ func TestPoolIsBounded(t *testing.T) {
 	origin := newOrigin(t, answering(plainOK))
 	hold := make(chan struct{})
 	var failed chan error
-	rig, transport := newProxyRig(t, origin.address, func(_ *Options, o *TransportOptions, p *proxy) {
+	rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, o *codec.TransportOptions, p *proxy) {
 		o.MaxConns, o.MaxIdle = 3, 2
 		failed = failures(p)
 		p.served = func(x *exchange.Exchange) {
@@ -47,7 +48,7 @@ func TestPoolIsBounded(t *testing.T) {
 			t.Errorf("%+v", response)
 		}
 	}
-	eventually(t, "one connection too many is closed", func() bool { return transport.Stats() == TransportStats{Open: 2, Idle: 2} })
+	eventually(t, "one connection too many is closed", func() bool { return transport.Stats() == codec.TransportStats{Open: 2, Idle: 2} })
 	c.send(get + "\r\n")
 	if response := c.receive(http.MethodGet); response.body != "ok" || origin.conns.Load() != 3 {
 		t.Errorf("%+v over connection %d", response, origin.conns.Load())
@@ -68,7 +69,9 @@ func TestPoolIsBounded(t *testing.T) {
 func TestUnusedConnectionsAreClosed(t *testing.T) {
 	t.Parallel()
 	origin := newOrigin(t, answering(plainOK))
-	rig, transport := newProxyRig(t, origin.address, func(_ *Options, o *TransportOptions, _ *proxy) { o.IdleTimeout = 200 * time.Millisecond })
+	rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, o *codec.TransportOptions, _ *proxy) {
+		o.IdleTimeout = 200 * time.Millisecond
+	})
 	c := rig.dial()
 	c.send(get + "\r\n")
 	c.receive(http.MethodGet)
@@ -107,7 +110,7 @@ func TestDeadConnectionsAreNotUsed(t *testing.T) {
 		})
 		var failed chan error
 		hold := make(chan struct{})
-		rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+		rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 			failed = failures(p)
 			p.served = func(*exchange.Exchange) { <-hold }
 		})
@@ -148,7 +151,7 @@ func TestEndpointThatSpeaksFirst(t *testing.T) {
 		_, _ = io.WriteString(nc, "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 		o.readUntil(nc, "never")
 	})
-	transport := newTestTransport(t, newTestEngine(t), origin.address, func(o *TransportOptions) {
+	transport := newTestTransport(t, newTestEngine(t), origin.address, func(o *codec.TransportOptions) {
 		o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := new(net.Dialer).DialContext(ctx, network, address)
 			if err == nil && !happens(func() bool { return unread(nc) }) {
@@ -181,7 +184,7 @@ func TestConnectionOfACancelledRequest(t *testing.T) {
 	var cancelled, x exchange.Exchange
 	cancelled.Request = exchange.Request{Method: "POST", Path: "/"}
 	x.Request = cancelled.Request
-	transport := newTestTransport(t, newTestEngine(t), origin.address, func(o *TransportOptions) {
+	transport := newTestTransport(t, newTestEngine(t), origin.address, func(o *codec.TransportOptions) {
 		o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			defer cancelled.Cancel(exchange.ErrZoneLost)
 			return new(net.Dialer).DialContext(ctx, network, address)
@@ -208,7 +211,7 @@ func TestReusedConnectionThatEndsUnderARequest(t *testing.T) {
 		o.readUntil(nc, "\r\n\r\n")
 	})
 	var failed chan error
-	rig, _ := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) { failed = failures(p) })
+	rig, _ := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) { failed = failures(p) })
 	c := rig.dial()
 	for range 2 {
 		c.send(get + "\r\n")

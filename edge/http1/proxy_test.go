@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 func TestProxy(t *testing.T) {
@@ -21,7 +23,7 @@ func TestProxy(t *testing.T) {
 	defer origin.Close()
 	engine := newTestEngine(t)
 	transport := newTestTransport(t, engine, origin.Listener.Addr().String(), nil)
-	rig := newRig(t, Options{Engine: engine, Handler: &proxy{transport: transport}})
+	rig := newRig(t, codec.ServerOptions{Engine: engine, Handler: &proxy{transport: transport}})
 	c := rig.dial()
 	for i, request := range []string{
 		"GET /a HTTP/1.1\r\nHost: x.test\r\n\r\n",

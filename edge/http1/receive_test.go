@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -28,7 +29,7 @@ func receiving(x *exchange.Exchange) {
 }
 
 func TestReceive(t *testing.T) {
-	rig := newRig(t, Options{Handler: handlerFunc(receiving)})
+	rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(receiving)})
 	long, longest := strings.Repeat("x", 20_000), strings.Repeat("y", 15_000)
 	for _, test := range []struct {
 		name     string
@@ -61,7 +62,7 @@ func TestReceive(t *testing.T) {
 			}
 		}
 		_ = c.Close()
-		eventually(t, "the connection has ended", func() bool { return len(rig.server.all()) == 0 })
+		eventually(t, "the connection has ended", func() bool { return len(rig.server.Conns()) == 0 })
 	}
 }
 
@@ -82,7 +83,7 @@ func TestPaceOfBodies(t *testing.T) {
 			t.Run(test.name+" "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					near, client := net.Pipe()
-					server, err := NewServer(Options{Engine: newTestEngine(t), Handler: handler})
+					server, err := NewServer(codec.ServerOptions{Engine: newTestEngine(t), Handler: handler})
 					if err != nil {
 						t.Fatal(err)
 					}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -44,13 +45,13 @@ func (b *requestBody) Next() ([]byte, error) {
 	}
 	in := &b.s.in
 	if idle := b.s.x.Timeouts.Body; idle > 0 {
-		in.pace = exchange.Pace{Idle: idle}
+		in.pace = codec.Pace{Idle: idle}
 	}
 	piece, err := in.next()
 	for errors.Is(err, exchange.ErrTimeout) && b.answered() {
 		// A client that stops sending its request still gets the whole response, so
 		// nothing bounds the body from here on.
-		in.pace = exchange.Pace{}
+		in.pace = codec.Pace{}
 		piece, err = in.next()
 	}
 	b.s.x.RequestBytes += int64(len(piece))
@@ -58,7 +59,7 @@ func (b *requestBody) Next() ([]byte, error) {
 		b.ended.Store(true)
 	}
 	if err == nil {
-		b.c.prolongWrite(b.c.srv.options.WriteTimeout) // the client may send all before it reads
+		b.c.prolongWrite(b.c.srv.Options.WriteTimeout) // the client may send all before it reads
 	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return piece, err
@@ -87,18 +88,18 @@ func (b *requestBody) Receive() error {
 // failed makes an error of the body the client's.
 func (b *requestBody) failed(err error) *exchange.Error {
 	failure := &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultClient, Wrote: true, Status: 400, Err: err}
-	if reason, ok := errors.AsType[Reason](err); ok {
-		b.c.srv.refused[reason].Add(1)
+	if reason, ok := errors.AsType[codec.Reason](err); ok {
+		b.c.srv.Rejected[reason].Add(1)
 		return failure
 	}
 	switch {
 	case errors.Is(err, exchange.ErrTimeout):
-		b.c.srv.refused[ReasonBodyTimeout].Add(1)
-		failure.Timeout, failure.Status = true, ReasonBodyTimeout.Status()
+		b.c.srv.Rejected[codec.ReasonBodyTimeout].Add(1)
+		failure.Timeout, failure.Status = true, codec.ReasonBodyTimeout.Status()
 	case errors.Is(err, exchange.ErrInterrupted):
 		failure.Fault, failure.Status = exchange.FaultGateway, 0
 	default:
-		b.c.srv.refused[ReasonBodyShort].Add(1)
+		b.c.srv.Rejected[codec.ReasonBodyShort].Add(1)
 	}
 	return failure
 }
@@ -117,7 +118,7 @@ func (b *requestBody) ask() error {
 	if b.s.in.r < b.s.in.w || len(b.s.in.ready) > 0 || b.s.in.done {
 		return nil // it did not wait
 	}
-	if _, err := b.c.write([]byte("HTTP/1.1 100 Continue\r\n\r\n"), b.c.srv.options.WriteTimeout); err != nil {
+	if _, err := b.c.write([]byte("HTTP/1.1 100 Continue\r\n\r\n"), b.c.srv.Options.WriteTimeout); err != nil {
 		return b.failed(err)
 	}
 	return nil
@@ -168,7 +169,7 @@ func (b *requestBody) finish() {
 
 // discard reads the rest of the body and reports whether it has ended.
 func (b *requestBody) discard() bool {
-	b.s.in.control, b.s.in.pace = nil, b.c.srv.pace()
+	b.s.in.control, b.s.in.pace = nil, b.c.srv.Options.Pace()
 	for !b.s.in.done {
 		if _, err := b.s.in.next(); err != nil {
 			return errors.Is(err, io.EOF)

@@ -3,6 +3,7 @@ package http1
 import (
 	"net/http"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -16,20 +17,17 @@ type headLimits struct {
 // parseRequest reads a request head from the start of b into req, as views
 // into b, and what frames it into h. It returns the length of the head, or
 // needMore. Both req.Header and h are expected empty.
-func parseRequest(b []byte, req *exchange.Request, h *head, limits headLimits) (int, Reason) {
-	i := 0
-	for i < len(b) && is(b[i], classToken) {
-		i++
-	}
+func parseRequest(b []byte, req *exchange.Request, h *head, limits headLimits) (int, codec.Reason) {
+	i := codec.Skip(view(b), 0, codec.ClassToken)
 	if i == len(b) {
-		return needMore, ReasonNone
+		return needMore, codec.ReasonNone
 	}
 	if b[i] != ' ' || i == 0 {
 		return needMore, badMethod(b[i])
 	}
 	req.Method = view(b[:i])
 	if req.Method == http.MethodConnect {
-		return needMore, ReasonConnect
+		return needMore, codec.ReasonConnect
 	}
 	i++
 	i, reason := parseTarget(b, i, req, limits.target)
@@ -55,70 +53,54 @@ func parseRequest(b []byte, req *exchange.Request, h *head, limits headLimits) (
 	return i, finishRequest(req, h)
 }
 
-func badMethod(c byte) Reason {
+func badMethod(c byte) codec.Reason {
 	switch c {
 	case '\n':
-		return ReasonBareLF
+		return codec.ReasonBareLF
 	case '\r', ' ', '\t':
-		return ReasonRequestLine
+		return codec.ReasonRequestLine
 	default:
-		return ReasonMethod
+		return codec.ReasonMethod
 	}
 }
 
 // parseTarget reads the request target and the space behind it.
-func parseTarget(b []byte, i int, req *exchange.Request, limit int) (int, Reason) {
+func parseTarget(b []byte, i int, req *exchange.Request, limit int) (int, codec.Reason) {
 	start := i
 	req.Authority = ""
 	req.Path, req.Query, req.HasQuery = "", "", false
 	if i == len(b) {
-		return needMore, ReasonNone
+		return needMore, codec.ReasonNone
 	}
 	switch b[i] {
 	case '/':
 	case '*':
 		if i+1 == len(b) {
-			return needMore, ReasonNone
+			return needMore, codec.ReasonNone
 		}
 		if req.Method != http.MethodOptions || b[i+1] != ' ' {
-			return needMore, ReasonTarget
+			return needMore, codec.ReasonTarget
 		}
 		req.Path = "*"
-		return i + 2, ReasonNone
+		return i + 2, codec.ReasonNone
 	default:
-		var reason Reason
+		var reason codec.Reason
 		if i, reason = parseScheme(b, i, req, start+limit); i == needMore {
 			return needMore, reason
 		}
 	}
-	path := i
-	for i < len(b) && is(b[i], classPath) {
-		i++
-	}
-	for i < len(b) && b[i] == '%' {
+	i += codec.ParsePath(view(b[i:]), req)
+	if i < len(b) && b[i] == '%' {
 		if len(b)-i < 3 {
 			return needMore, targetSoFar(i-start, limit)
 		}
-		if !is(b[i+1], classHex) || !is(b[i+2], classHex) {
-			return needMore, ReasonTarget
-		}
-		for i += 3; i < len(b) && is(b[i], classPath); i++ {
-		}
-	}
-	req.Path = view(b[path:i])
-	if i < len(b) && b[i] == '?' {
-		i++
-		query := i
-		for i < len(b) && is(b[i], classQuery) {
-			i++
-		}
-		req.Query, req.HasQuery = view(b[query:i]), true
+		return needMore, codec.ReasonTarget
 	}
 	if i-start > limit {
-		return needMore, ReasonTargetTooLong
+		return needMore, codec.ReasonTargetTooLong
 	}
 	if i == len(b) {
-		return needMore, ReasonNone
+		return needMore, codec.ReasonNone
 	}
 	if b[i] != ' ' {
 		return needMore, badTarget(b[i])
@@ -129,28 +111,28 @@ func parseTarget(b []byte, i int, req *exchange.Request, limit int) (int, Reason
 			req.Path = "*"
 		}
 	}
-	return i + 1, ReasonNone
+	return i + 1, codec.ReasonNone
 }
 
 // parseScheme reads "http://authority" of an absolute-form target.
-func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, Reason) {
+func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, codec.Reason) {
 	start := i
 	for i < len(b) && b[i] != ':' {
-		if !is(b[i], classHost) || i-start > len("https") {
+		if !codec.Is(b[i], codec.ClassHost) || i-start > len("https") {
 			return needMore, badTarget(b[i])
 		}
 		i++
 	}
 	scheme := view(b[start:i])
 	if len(b)-i < len("://") {
-		return needMore, ReasonNone
+		return needMore, codec.ReasonNone
 	}
 	if !exchange.EqualFold(scheme, "http") && !exchange.EqualFold(scheme, "https") || string(b[i:i+3]) != "://" {
-		return needMore, ReasonTarget
+		return needMore, codec.ReasonTarget
 	}
 	i += 3
 	authority := i
-	for i < len(b) && (is(b[i], classHost|classLiteral) || b[i] == '[' || b[i] == ']') {
+	for i < len(b) && (codec.Is(b[i], codec.ClassHost|codec.ClassIPv6) || b[i] == '[' || b[i] == ']') {
 		i++
 	}
 	if i == len(b) {
@@ -160,74 +142,74 @@ func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, Reason
 		return needMore, badTarget(c)
 	}
 	req.Authority = view(b[authority:i])
-	if !validAuthority(req.Authority) {
-		return needMore, ReasonTarget
+	if !codec.ValidAuthority(req.Authority) {
+		return needMore, codec.ReasonTarget
 	}
-	return i, ReasonNone
+	return i, codec.ReasonNone
 }
 
-func targetSoFar(n, limit int) Reason {
+func targetSoFar(n, limit int) codec.Reason {
 	if n > limit {
-		return ReasonTargetTooLong
+		return codec.ReasonTargetTooLong
 	}
-	return ReasonNone
+	return codec.ReasonNone
 }
 
-func badTarget(c byte) Reason {
+func badTarget(c byte) codec.Reason {
 	switch c {
 	case '\n':
-		return ReasonBareLF
+		return codec.ReasonBareLF
 	case '\r':
-		return ReasonRequestLine
+		return codec.ReasonRequestLine
 	default:
-		return ReasonTarget
+		return codec.ReasonTarget
 	}
 }
 
 // partialVersion refuses early what cannot become a version.
-func partialVersion(b []byte) Reason {
+func partialVersion(b []byte) codec.Reason {
 	for i, c := range b {
 		if c == "HTTP/1.1\r\n"[i] || (i == 7 && c == '0') {
 			continue
 		}
 		return badVersion(b)
 	}
-	return ReasonNone
+	return codec.ReasonNone
 }
 
-func badVersion(b []byte) Reason {
+func badVersion(b []byte) codec.Reason {
 	for i, c := range b {
 		if c == '\n' && (i == 0 || b[i-1] != '\r') {
-			return ReasonBareLF
+			return codec.ReasonBareLF
 		}
 	}
-	return ReasonVersion
+	return codec.ReasonVersion
 }
 
 // finishRequest judges the head as a whole.
-func finishRequest(req *exchange.Request, h *head) Reason {
-	if reason := h.framing(req.Proto); reason != ReasonNone {
+func finishRequest(req *exchange.Request, h *head) codec.Reason {
+	if reason := h.framing(req.Proto); reason != codec.ReasonNone {
 		return reason
 	}
-	if h.hosts > 1 || (h.hosts == 0 && req.Proto == exchange.HTTP11) || (h.hosts == 1 && !validAuthority(h.host)) {
-		return ReasonHost
+	if h.Hosts > 1 || (h.Hosts == 0 && req.Proto == exchange.HTTP11) || (h.Hosts == 1 && !codec.ValidAuthority(h.Host)) {
+		return codec.ReasonHost
 	}
 	if req.Authority == "" { // else RFC 9112, section 3.2.2: the target's overrides
-		req.Authority = h.host
+		req.Authority = h.Host
 	}
 	switch {
 	case h.codings > 0:
 		req.ContentLength = -1
 	default:
-		req.ContentLength = h.length
+		req.ContentLength = h.Length
 	}
 	hasBody := req.ContentLength != 0
 	req.ExpectContinue = false
 	if req.Proto == exchange.HTTP11 { // RFC 9110, section 10.1.1: ignored in HTTP/1.0
-		if h.badExpect {
-			return ReasonExpect
+		if h.BadExpect {
+			return codec.ReasonExpect
 		}
-		req.ExpectContinue = h.expects && hasBody
+		req.ExpectContinue = h.Expects && hasBody
 	}
 	req.Upgrade = ""
 	if req.Proto == exchange.HTTP11 && !hasBody {
@@ -235,8 +217,8 @@ func finishRequest(req *exchange.Request, h *head) Reason {
 	}
 	req.TETrailers, req.Trailer = h.teTrailers, ""
 	if h.codings > 0 {
-		req.Trailer = h.trailer
+		req.Trailer = h.Trailer
 	}
 	h.dropNamed(&req.Header)
-	return ReasonNone
+	return codec.ReasonNone
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -25,14 +26,14 @@ func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) 
 	list := fields.All()
 	for i := range list {
 		field := &list[i]
-		if isFraming(field.ID) {
+		if codec.IsHopByHop(field.ID) {
 			continue
 		}
 		line := len(out)
 		out = append(out, field.Name...)
 		out = append(out, ": "...)
 		out = append(out, field.Value...)
-		if !field.Valid && skipText(out, line) < len(out) {
+		if !field.Valid && codec.SkipText(out, line) < len(out) {
 			out = out[:line]
 			continue
 		}
@@ -54,7 +55,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 	if resp.Tunnel != nil {
 		return false, c.serveTunnel(x)
 	}
-	again = s.head.persistent(req.Proto) && !resp.CloseConnection && !c.srv.closing.Due(c.info.ID, c.eng.now.Load())
+	again = s.head.persistent(req.Proto) && !resp.CloseConnection && !c.srv.Closing.Due(c.info.ID, c.eng.Now())
 	if req.Body != nil {
 		again = s.body.respond(x) && again
 	}
@@ -77,7 +78,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 	out := append(s.takeOut(c.eng), statusLines[resp.Status]...)
 	out, hasDate := appendFields(out, &resp.Header)
 	if !hasDate {
-		out = append(out, *c.eng.date.Load()...)
+		out = append(out, c.eng.DateLine()...)
 	}
 	switch {
 	case kind == bodyChunked:
@@ -108,7 +109,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 // flush writes what is in the session's out buffer.
 func (c *serverConn) flush() *exchange.Error {
 	s := c.sess
-	_, err := c.write(s.out, c.srv.options.WriteTimeout)
+	_, err := c.write(s.out, c.srv.Options.WriteTimeout)
 	s.out = s.out[:0]
 	if err != nil {
 		return c.writeFailed(err)
@@ -155,7 +156,7 @@ func (c *serverConn) stream(x *exchange.Exchange, kind bodyKind) *exchange.Error
 		}
 		if kind == bodyLength {
 			if left -= int64(len(piece)); left < 0 {
-				return &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultUpstream, Wrote: true, Err: errBodyLength}
+				return &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultUpstream, Wrote: true, Err: codec.ErrBodyLength}
 			}
 		}
 		if len(s.out)+len(piece)+chunkFrame > cap(s.out) || (kind != bodyChunked && len(s.out) == 0) {
@@ -173,12 +174,10 @@ func (c *serverConn) stream(x *exchange.Exchange, kind bodyKind) *exchange.Error
 		}
 	}
 	if left > 0 {
-		return &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultUpstream, Wrote: true, Err: errBodyLength}
+		return &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultUpstream, Wrote: true, Err: codec.ErrBodyLength}
 	}
 	return c.endBody(x, kind)
 }
-
-var errBodyLength = errors.New("body is not as long as announced")
 
 // put appends a piece to the out buffer.
 func (c *serverConn) put(x *exchange.Exchange, kind bodyKind, piece []byte) {
@@ -211,7 +210,7 @@ func (c *serverConn) putLarge(x *exchange.Exchange, kind bodyKind, piece []byte)
 	if failure := c.flush(); failure != nil {
 		return failure
 	}
-	if _, err := c.write(piece, c.srv.options.WriteTimeout); err != nil {
+	if _, err := c.write(piece, c.srv.Options.WriteTimeout); err != nil {
 		return c.writeFailed(err)
 	}
 	if kind == bodyChunked {
@@ -261,14 +260,13 @@ func (c *serverConn) WriteInterim(status int, header *exchange.Fields) error {
 }
 
 // refuse answers a request that no handler is to see, and ends the connection.
-func (c *serverConn) refuse(reason Reason) {
-	c.srv.refused[reason].Add(1)
+func (c *serverConn) refuse(reason codec.Reason) {
+	c.srv.Rejected[reason].Add(1)
 	s := c.sess
 	status := reason.Status()
-	problem := fmt.Appendf(nil, `{"type":"about:blank","title":%q,"status":%d,"detail":%q}`+"\n",
-		http.StatusText(status), status, reason.Error())
+	problem := reason.Problem()
 	out := append(s.takeOut(c.eng), statusLines[status]...)
-	out = append(out, *c.eng.date.Load()...)
+	out = append(out, c.eng.DateLine()...)
 	if status == http.StatusMethodNotAllowed {
 		out = append(out, "Allow: GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS\r\n"...)
 	}

@@ -1,12 +1,13 @@
 package http1
 
 import (
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // parseResponse reads a response head from the start of b into status,
 // resp.Header and h, like parseRequest.
-func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits) (n int, proto exchange.Proto, reason Reason) {
+func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits) (n int, proto exchange.Proto, reason codec.Reason) {
 	const prefix = "HTTP/1.1 200"
 	if len(b) < len(prefix)+1 {
 		return needMore, 0, partialStatus(b)
@@ -17,26 +18,26 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 	case "HTTP/1.0 ":
 		proto = exchange.HTTP10
 	default:
-		return needMore, 0, ReasonStatusLine
+		return needMore, 0, codec.ReasonStatusLine
 	}
 	status := 0
 	for _, c := range b[9:12] {
 		if c < '0' || c > '9' {
-			return needMore, 0, ReasonStatusLine
+			return needMore, 0, codec.ReasonStatusLine
 		}
 		status = status*10 + int(c-'0')
 	}
 	if status < 100 || status > 599 {
-		return needMore, 0, ReasonStatusLine
+		return needMore, 0, codec.ReasonStatusLine
 	}
 	resp.Status = status
 	// RFC 9112 wants a space even before an empty reason; servers that leave
 	// it out are many, and nothing can be read into it.
 	i := len(prefix)
 	if b[i] != ' ' && b[i] != '\r' {
-		return needMore, 0, ReasonStatusLine
+		return needMore, 0, codec.ReasonStatusLine
 	}
-	i = skipText(b, i)
+	i = codec.SkipText(b, i)
 	if i+1 >= len(b) {
 		return needMore, proto, lineSoFar(b, i)
 	}
@@ -44,21 +45,21 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 		return needMore, 0, badLineEnd(b[i])
 	}
 	i, reason = parseFields(b, i+2, &resp.Header, h, limits.fields)
-	if i == needMore || reason != ReasonNone {
+	if i == needMore || reason != codec.ReasonNone {
 		return needMore, proto, reason
 	}
-	if reason = h.framing(proto); reason != ReasonNone {
+	if reason = h.framing(proto); reason != codec.ReasonNone {
 		return needMore, proto, reason
 	}
 	h.dropNamed(&resp.Header)
-	return i, proto, ReasonNone
+	return i, proto, codec.ReasonNone
 }
 
-func partialStatus(b []byte) Reason {
+func partialStatus(b []byte) codec.Reason {
 	for i, c := range b {
 		if i < 9 && c != "HTTP/1.1 "[i] && (i != 7 || c != '0') {
-			return ReasonStatusLine
+			return codec.ReasonStatusLine
 		}
 	}
-	return ReasonNone
+	return codec.ReasonNone
 }

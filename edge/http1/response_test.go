@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -72,7 +73,7 @@ func TestMalformedResponses(t *testing.T) {
 		var failed chan error
 		var ended chan outcome
 		origin := newOrigin(t, spoken(response, false))
-		rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+		rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 			failed, ended = failures(p), outcomes(p)
 		})
 		c := rig.dial()
@@ -121,7 +122,7 @@ func TestBrokenOffResponses(t *testing.T) {
 		for _, version := range []string{"1.1", "1.0"} {
 			var ended chan outcome
 			origin := newOrigin(t, spoken(test.response, test.abrupt))
-			rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) { ended = outcomes(p) })
+			rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) { ended = outcomes(p) })
 			c := rig.dial()
 			c.send("GET / HTTP/" + version + "\r\nHost: a.test\r\n\r\n")
 			if test.abrupt {
@@ -155,10 +156,10 @@ func TestResetUnderAnUpload(t *testing.T) {
 		_ = nc.(*net.TCPConn).SetLinger(0)
 	})
 	heard := make(chan struct{})
-	rig, _ := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+	rig, _ := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 		p.served = func(x *exchange.Exchange) {
 			close(begun)
-			<-x.Response.Body.(*call).upload.done
+			<-x.Response.Body.(*upstreamRequest).upload.done
 			close(heard)
 		}
 	})

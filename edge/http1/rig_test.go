@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -60,12 +61,12 @@ func (p *proxy) Done(x *exchange.Exchange, err error) {
 // rig is a server on loopback.
 type rig struct {
 	t       testing.TB
-	engine  *Engine
+	engine  *codec.Engine
 	server  *Server
 	address string
 }
 
-func newRig(t testing.TB, options Options) *rig {
+func newRig(t testing.TB, options codec.ServerOptions) *rig {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -75,7 +76,7 @@ func newRig(t testing.TB, options Options) *rig {
 }
 
 // newRigOn is a server on a listener, whose connections info describes.
-func newRigOn(t testing.TB, listener net.Listener, info exchange.Conn, options Options) *rig {
+func newRigOn(t testing.TB, listener net.Listener, info exchange.Conn, options codec.ServerOptions) *rig {
 	t.Helper()
 	if options.Engine == nil {
 		options.Engine = newTestEngine(t)
@@ -104,23 +105,23 @@ func newRigOn(t testing.TB, listener net.Listener, info exchange.Conn, options O
 	return &rig{t: t, engine: options.Engine, server: server, address: listener.Addr().String()}
 }
 
-func newTestEngine(t testing.TB) *Engine { return runEngine(t, newStillEngine()) }
+func newTestEngine(t testing.TB) *codec.Engine { return runEngine(t, newStillEngine()) }
 
 // newStillEngine returns an engine whose clock stands until somebody runs it, or calls
 // skip. No wait ends before.
-func newStillEngine() *Engine {
-	engine := NewEngine()
-	engine.poison = true
+func newStillEngine() *codec.Engine {
+	engine := codec.NewEngine()
+	engine.Poison = true
 	return engine
 }
 
 // skip moves the clock of an engine that nobody runs on by d, and by the tick that
 // waits last longer.
-func skip(engine *Engine, d time.Duration) {
-	engine.sweepAll(engine.base.Add(time.Duration(engine.now.Load())+d+sweepTick), nil)
+func skip(engine *codec.Engine, d time.Duration) {
+	engine.Tick(engine.Epoch.Add(time.Duration(engine.Now()) + d + codec.SweepInterval))
 }
 
-func runEngine(t testing.TB, engine *Engine) *Engine {
+func runEngine(t testing.TB, engine *codec.Engine) *codec.Engine {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = engine.Run(ctx) })
@@ -128,9 +129,9 @@ func runEngine(t testing.TB, engine *Engine) *Engine {
 	return engine
 }
 
-func newTestTransport(t testing.TB, engine *Engine, address string, change func(*TransportOptions)) *Transport {
+func newTestTransport(t testing.TB, engine *codec.Engine, address string, change func(*codec.TransportOptions)) *Transport {
 	t.Helper()
-	options := TransportOptions{Address: address, Engine: engine, ConnectTimeout: 5 * time.Second}
+	options := codec.TransportOptions{Address: address, Engine: engine, ConnectTimeout: 5 * time.Second}
 	if change != nil {
 		change(&options)
 	}
@@ -148,7 +149,7 @@ func (r *rig) waiting() *serverConn {
 	r.t.Helper()
 	var conn *serverConn
 	eventually(r.t, "the connection waits for its client", func() bool {
-		if conns := r.server.all(); len(conns) == 1 {
+		if conns := r.server.Conns(); len(conns) == 1 {
 			conn = conns[0]
 		}
 		return conn != nil && conn.readUntil.Load() > 0
@@ -248,7 +249,7 @@ func unread(nc net.Conn) bool {
 func endsArrived(t *Transport) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !slices.ContainsFunc(t.idle, func(c *upConn) bool { return !unread(c.nc) })
+	return !slices.ContainsFunc(t.idle, func(c *upstreamConn) bool { return !unread(c.nc) })
 }
 
 func newReader(text string) *bufio.Reader { return bufio.NewReader(strings.NewReader(text)) }

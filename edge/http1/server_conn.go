@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 )
@@ -52,9 +53,9 @@ type serverConn struct {
 // loop serves request after request.
 func (c *serverConn) loop() {
 	defer c.eng.OnPanic.Recover()
-	until := c.eng.until(c.srv.options.HeadTimeout)
+	until := c.eng.After(c.srv.Options.HeadTimeout)
 	for c.await(until) && c.exchange() {
-		until = c.eng.until(c.srv.options.IdleTimeout)
+		until = c.eng.After(c.srv.Options.IdleTimeout)
 	}
 	if c.sess != nil {
 		c.sess.in.r, c.sess.in.w = 0, 0
@@ -71,8 +72,8 @@ func (c *serverConn) await(until int64) bool {
 	c.phase.Store(phaseIdle)
 	defer c.phase.Store(phaseBusy)
 	c.idle.until.Store(0) // it was set for an earlier wait
-	if c.srv.draining.Load() {
-		until = sooner(until, c.graceEnd())
+	if c.srv.Draining.Load() {
+		until = codec.Sooner(until, c.graceEnd())
 	}
 	c.limit(until, &c.idle)
 	if c.raw == nil {
@@ -150,8 +151,8 @@ func (c *serverConn) putSession() {
 
 // sweep keeps the deadlines, and looks whether the client of a long exchange
 // is still there.
-func (c *serverConn) sweep(now int64) {
-	c.sock.sweep(now)
+func (c *serverConn) Sweep(now int64) {
+	c.sock.Sweep(now)
 	since := c.servingSince.Load()
 	if since <= 0 || now-since < int64(goneAfter) || now < c.lookAt {
 		return
@@ -172,12 +173,12 @@ func (c *serverConn) sweep(now int64) {
 }
 
 // drain limits the current wait for a request to idleGrace.
-func (c *serverConn) drain() { c.limitReads(&c.idle, c.graceEnd()) }
+func (c *serverConn) Drain() { c.limitReads(&c.idle, c.graceEnd()) }
 
 // graceEnd returns the engine's time at which idleGrace from now is over. It asks the
 // system for the time: if the process has just stood still, the engine's clock is late by
 // as much, and the grace would be over already.
-func (c *serverConn) graceEnd() int64 { return c.eng.at(time.Now().Add(idleGrace)) }
+func (c *serverConn) graceEnd() int64 { return c.eng.At(time.Now().Add(idleGrace)) }
 
 // close ends the connection when it has served its last request.
 func (c *serverConn) close() {
@@ -190,7 +191,7 @@ func (c *serverConn) close() {
 }
 
 // cut ends the connection whatever it does.
-func (c *serverConn) cut() {
+func (c *serverConn) Abort() {
 	c.interrupt()
 	if c.ending.Load() {
 		socket.Sever(c.nc)

@@ -3,6 +3,7 @@ package http1
 import (
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 )
@@ -16,53 +17,53 @@ func (c *serverConn) exchange() bool {
 	if reason == reasonGone {
 		return false
 	}
-	if reason == ReasonNone {
+	if reason == codec.ReasonNone {
 		reason = c.startBody()
 	}
-	if reason != ReasonNone {
+	if reason != codec.ReasonNone {
 		c.refuse(reason)
 		return false
 	}
 	again := c.serve()
 	if again {
-		s.settle(c.eng.poison)
+		s.settle(c.eng.Poison)
 	}
 	return again
 }
 
 // startBody prepares the request's body; of a chunked one what has arrived is
 // checked before anybody acts on the request.
-func (c *serverConn) startBody() Reason {
+func (c *serverConn) startBody() codec.Reason {
 	s := c.sess
 	req := &s.x.Request
-	s.in.pace, s.in.control = c.srv.pace(), nil
+	s.in.pace, s.in.control = c.srv.Options.Pace(), nil
 	req.Body = nil
 	switch {
 	case req.ContentLength == 0:
 		s.in.start(bodyNone, 0)
-		return ReasonNone
+		return codec.ReasonNone
 	case req.ContentLength > 0:
 		s.in.start(bodyLength, req.ContentLength)
 	default:
 		s.in.start(bodyChunked, 0)
-		if reason := s.in.decodeAhead(); reason != ReasonNone {
+		if reason := s.in.decodeAhead(); reason != codec.ReasonNone {
 			return reason
 		}
 	}
 	s.body.start(c, s)
 	req.Body = &s.body
-	return ReasonNone
+	return codec.ReasonNone
 }
 
 // serve has the request answered and reports whether another may follow.
 func (c *serverConn) serve() bool {
 	s := c.sess
 	x := &s.x
-	x.Begin(&c.info, c.srv.options.Scheme)
+	x.Begin(&c.info, "http")
 	if x.Request.Proto == exchange.HTTP11 {
 		x.Interim = c
 	}
-	c.servingSince.Store(c.eng.now.Load())
+	c.servingSince.Store(c.eng.Now())
 	if c.stopped.Load() { // cut may not have seen the exchange
 		x.Cancel(errDrained)
 	}
@@ -77,7 +78,7 @@ func (c *serverConn) serve() bool {
 // answer has the handler respond. sound is false after a panic.
 func (c *serverConn) answer(x *exchange.Exchange) (again bool, failure *exchange.Error, sound bool) {
 	defer c.eng.OnPanic.Recover()
-	c.srv.options.Handler.Serve(x)
+	c.srv.Options.Handler.Serve(x)
 	again, failure = c.respond(x)
 	return again, failure, true
 }
@@ -96,7 +97,7 @@ func (c *serverConn) finish(sound, again bool, failure *exchange.Error) bool {
 				s.body.finish()
 			}
 		},
-		func() { c.srv.options.Handler.Done(x, failure.ErrorOrNil()) },
+		func() { c.srv.Options.Handler.Done(x, failure.ErrorOrNil()) },
 		func() { x.Release() },
 	) && sound
 	if failure != nil {

@@ -3,15 +3,17 @@ package http1
 import (
 	"bytes"
 	"errors"
+	"math"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // reasonGone: the client ended the connection, there is nobody to answer.
-const reasonGone = reasonCount
+const reasonGone codec.Reason = math.MaxUint8
 
 // readHead reads and parses a request head.
-func (c *serverConn) readHead() Reason {
+func (c *serverConn) readHead() codec.Reason {
 	s := c.sess
 	in := &s.in
 	if in.r > 0 {
@@ -25,9 +27,9 @@ func (c *serverConn) readHead() Reason {
 		s.head.reset()
 		n, reason := parseRequest(in.buf[:in.w], &s.x.Request, &s.head, c.srv.limits)
 		if n > c.srv.limits.bytes {
-			return ReasonFieldsTooLarge
+			return codec.ReasonFieldsTooLarge
 		}
-		if reason != ReasonNone {
+		if reason != codec.ReasonNone {
 			return reason
 		}
 		if n != needMore {
@@ -36,12 +38,12 @@ func (c *serverConn) readHead() Reason {
 				continue
 			}
 			in.r = n
-			return ReasonNone
+			return codec.ReasonNone
 		}
 		if until == 0 {
-			until = c.eng.until(c.srv.options.HeadTimeout)
+			until = c.eng.After(c.srv.Options.HeadTimeout)
 		}
-		if reason := c.readLine(until); reason != ReasonNone {
+		if reason := c.readLine(until); reason != codec.ReasonNone {
 			return reason
 		}
 	}
@@ -49,28 +51,28 @@ func (c *serverConn) readHead() Reason {
 
 // readLine reads until another line end has arrived: before that, parsing
 // again would find nothing new.
-func (c *serverConn) readLine(until int64) Reason {
+func (c *serverConn) readLine(until int64) codec.Reason {
 	in := &c.sess.in
 	for {
 		if in.w >= c.srv.limits.bytes {
 			if bytes.IndexByte(in.buf[:in.w], '\n') < 0 {
-				return ReasonTargetTooLong
+				return codec.ReasonTargetTooLong
 			}
-			return ReasonFieldsTooLarge
+			return codec.ReasonFieldsTooLarge
 		}
 		if len(in.buf)-in.w < headRoom {
 			c.growHead()
 		}
 		n, err := c.read(in.buf[in.w:], until, nil)
 		if errors.Is(err, exchange.ErrTimeout) {
-			return ReasonHeadTimeout
+			return codec.ReasonHeadTimeout
 		}
 		if err != nil {
 			return reasonGone
 		}
 		in.w += n
 		if bytes.IndexByte(in.buf[in.w-n:in.w], '\n') >= 0 {
-			return ReasonNone
+			return codec.ReasonNone
 		}
 	}
 }

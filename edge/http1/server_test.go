@@ -10,11 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 func TestPipeliningIsAnsweredInOrder(t *testing.T) {
-	c := newRig(t, Options{Handler: handlerFunc(echo)}).dial()
+	c := newRig(t, codec.ServerOptions{Handler: handlerFunc(echo)}).dial()
 	const rounds = 200
 	var all strings.Builder
 	for i := range rounds {
@@ -57,7 +58,7 @@ func TestKeepAlive(t *testing.T) {
 		{"1.0", "Keep-Alive", false, "keep-alive"},
 		{"1.0", "keep-alive, close", true, ""},
 	} {
-		rig := newRig(t, Options{Handler: handlerFunc(echo)})
+		rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(echo)})
 		for _, ahead := range []bool{false, true} {
 			c := rig.dial()
 			request := "GET /1 HTTP/" + test.version + "\r\nHost: a.test\r\n"
@@ -93,7 +94,7 @@ func TestKeepAlive(t *testing.T) {
 func TestExpectContinue(t *testing.T) {
 	const expecting = "POST /e HTTP/1.1\r\nHost: a.test\r\nExpect: 100-Continue\r\nContent-Length: 5\r\n\r\n"
 	pulls := make(chan struct{})
-	rig := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+	rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 		switch x.Request.Path {
 		case "/refused":
 			respondWith(x, 413, "no")
@@ -171,7 +172,7 @@ func (b *begun) Next() ([]byte, error) {
 // request. Behind another response it may send the body all the same.
 func TestPullBehindTheResponse(t *testing.T) {
 	for _, status := range []int{http.StatusOK, http.StatusForbidden} {
-		c := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+		c := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 			x.Response.Status, x.Response.ContentLength, x.Response.Body = status, -1, &begun{x.Request.Body, []byte("I say ")}
 		})}).dial()
 		c.send("POST / HTTP/1.1\r\nHost: a.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n")
@@ -195,7 +196,7 @@ func TestPullBehindTheResponse(t *testing.T) {
 
 // TestAnnouncedTrailers: only a chunked request has trailers, whatever it says.
 func TestAnnouncedTrailers(t *testing.T) {
-	c := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) { respondWith(x, 200, x.Request.Trailer) })}).dial()
+	c := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) { respondWith(x, 200, x.Request.Trailer) })}).dial()
 	const announced = "POST / HTTP/1.1\r\nHost: a.test\r\nTrailer: X-Sum, X-Last\r\n"
 	for _, test := range []struct{ request, want string }{
 		{announced + "Transfer-Encoding: chunked\r\n\r\n0\r\nX-Sum: 7\r\n\r\n", "X-Sum, X-Last"},
@@ -211,7 +212,7 @@ func TestAnnouncedTrailers(t *testing.T) {
 }
 
 func TestHeadIsAnsweredWithoutBody(t *testing.T) {
-	c := newRig(t, Options{Handler: handlerFunc(echo)}).dial()
+	c := newRig(t, codec.ServerOptions{Handler: handlerFunc(echo)}).dial()
 	c.send("HEAD /a HTTP/1.1\r\nHost: a.test\r\n\r\nGET /b HTTP/1.1\r\nHost: a.test\r\n\r\n")
 	if response := c.receive(http.MethodHead); response.length != int64(len("HEAD /a ")) || response.body != "" {
 		t.Errorf("%+v", response)
@@ -224,7 +225,7 @@ func TestHeadIsAnsweredWithoutBody(t *testing.T) {
 // TestUnreadBodies: an answer that did not need the body reaches a client that
 // still sends, and a body that is small enough costs no connection.
 func TestUnreadBodies(t *testing.T) {
-	rig := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) { respondWith(x, 404, "none") })})
+	rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) { respondWith(x, 404, "none") })})
 	for _, test := range []struct {
 		size    int
 		chunked bool
@@ -274,7 +275,7 @@ func TestUnreadBytesDoNotResetTheAnswer(t *testing.T) {
 		"more behind the last":      get + "Connection: close\r\n\r\n" + rest,
 		"more behind a refusal":     "GET / HTTP/1.1\r\n\r\n" + rest,
 	} {
-		rig := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) { respondWith(x, 400, "no") })})
+		rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) { respondWith(x, 400, "no") })})
 		c := rig.dial()
 		c.send(request)
 		if err := c.Conn.(*net.TCPConn).CloseWrite(); err != nil {
@@ -292,7 +293,7 @@ func TestUnreadBytesDoNotResetTheAnswer(t *testing.T) {
 // the buffer that each needed for its request.
 func TestIdleConnectionHoldsNoBuffer(t *testing.T) {
 	const count = 300
-	rig := newRig(t, Options{Handler: handlerFunc(echo)})
+	rig := newRig(t, codec.ServerOptions{Handler: handlerFunc(echo)})
 	before := heap()
 	conns := make([]net.Conn, count)
 	for i := range conns {

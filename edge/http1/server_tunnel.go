@@ -1,9 +1,9 @@
 package http1
 
 import (
-	"errors"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/tunnel"
 )
@@ -12,7 +12,7 @@ import (
 func (c *serverConn) serveTunnel(x *exchange.Exchange) *exchange.Error {
 	s := c.sess
 	if x.Response.Status != 101 || x.Request.Upgrade == "" {
-		return &exchange.Error{Phase: exchange.PhaseTunnel, Fault: exchange.FaultGateway, Wrote: true, Err: errNotAsked}
+		return &exchange.Error{Phase: exchange.PhaseTunnel, Fault: exchange.FaultGateway, Wrote: true, Err: codec.ErrUnrequestedUpgrade}
 	}
 	c.checking.Lock() // the sweeper may be looking for the client
 	c.phase.Store(phaseTunnel)
@@ -28,19 +28,13 @@ func (c *serverConn) serveTunnel(x *exchange.Exchange) *exchange.Error {
 		return failure
 	}
 	s.dropOut(c.eng)
-	idle := x.Timeouts.Idle
-	if idle <= 0 {
-		idle = c.srv.options.TunnelTimeout
-	}
 	if len(s.in.buf)-s.in.floor < headRoom {
 		c.growHead()
 	}
-	buf := c.eng.getBuffer()
-	defer c.eng.putBuffer(buf)
-	return tunnel.Carry(x, &tunnelClient{c: c}, tunnel.Options{Idle: idle, Buffer: buf.b, OnPanic: c.eng.OnPanic})
+	buf := c.eng.GetBuffer(codec.BufferLarge)
+	defer c.eng.PutBuffer(buf)
+	return tunnel.Carry(x, &tunnelClient{c: c}, tunnel.Options{Idle: x.Timeouts.IdleOr(c.srv.Options.TunnelTimeout), Buffer: buf.B, OnPanic: c.eng.OnPanic})
 }
-
-var errNotAsked = errors.New("protocol switch that nobody asked for")
 
 // tunnelClient is the client's side of a tunnel.
 type tunnelClient struct {
@@ -56,7 +50,7 @@ func (t *tunnelClient) Read(idle time.Duration) ([]byte, error) {
 	in := &t.c.sess.in
 	if in.r == in.w {
 		in.r, in.w = in.floor, in.floor
-		n, err := t.c.read(in.buf[in.floor:], t.c.eng.until(idle), &t.reads)
+		n, err := t.c.read(in.buf[in.floor:], t.c.eng.After(idle), &t.reads)
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package http1
 
 import (
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -12,7 +13,7 @@ type session struct {
 	// out is what is about to be written, in outBuffer, which the session has
 	// only while it writes: a buffer that was just used is still in the cache.
 	out       []byte
-	outBuffer *buffer
+	outBuffer *codec.Buffer
 	head      head
 	body      requestBody
 }
@@ -23,16 +24,16 @@ func newSession() *session {
 	return s
 }
 
-func (s *session) takeOut(eng *Engine) []byte {
+func (s *session) takeOut(eng *codec.Engine) []byte {
 	if s.outBuffer == nil {
-		s.outBuffer = eng.getBuffer()
+		s.outBuffer = eng.GetBuffer(codec.BufferLarge)
 	}
-	return s.outBuffer.b[:0]
+	return s.outBuffer.B[:0]
 }
 
-func (s *session) dropOut(eng *Engine) {
+func (s *session) dropOut(eng *codec.Engine) {
 	if s.outBuffer != nil {
-		eng.putBuffer(s.outBuffer)
+		eng.PutBuffer(s.outBuffer)
 		s.outBuffer, s.out = nil, nil
 	}
 }

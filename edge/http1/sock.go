@@ -9,19 +9,22 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 )
+
+// expired replaces a deadline that the sweeper has acted on.
+const expired = -1
 
 // sock reads and writes one connection without timers: a wait notes until
 // when it may last, and the sweeper ends it. One goroutine reads and one
 // writes at a time.
 type sock struct {
+	codec.SweepEntry
 	nc  net.Conn
 	raw syscall.RawConn // nil: not a plain socket, nc is read and written
-	eng *Engine
-	// index is the engine's.
-	index int
+	eng *codec.Engine
 
 	// readUntil and writeUntil are the engine's times at which a wait ends;
 	// 0 is never, expired that the sweeper has ended it. They are not reset
@@ -58,7 +61,7 @@ type readControl struct {
 	until   atomic.Int64 // the engine's time at which the waits end at the latest; 0: not set
 }
 
-func (s *sock) init(nc net.Conn, eng *Engine) {
+func (s *sock) init(nc net.Conn, eng *codec.Engine) {
 	s.nc, s.raw, s.eng = nc, socket.Raw(nc), eng
 	if secure, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		s.tcpBelowTLS, _ = secure.NetConn().(*socket.Conn)
@@ -67,10 +70,8 @@ func (s *sock) init(nc net.Conn, eng *Engine) {
 	socket.LimitUnsent(nc) // else a peer that reads slowly looks like one that does not read
 }
 
-func (s *sock) slot() *int { return &s.index }
-
 // sweep ends waits that have lasted too long.
-func (s *sock) sweep(now int64) {
+func (s *sock) Sweep(now int64) {
 	if until := s.readUntil.Load(); until > 0 && now >= until && s.readUntil.CompareAndSwap(until, expired) {
 		s.wakeReader()
 	}
@@ -113,7 +114,7 @@ func (s *sock) interrupt() {
 // prolongWrite starts the idle time of a write in progress again.
 func (s *sock) prolongWrite(idle time.Duration) {
 	if until := s.writeUntil.Load(); until > 0 {
-		s.writeUntil.CompareAndSwap(until, s.eng.until(idle))
+		s.writeUntil.CompareAndSwap(until, s.eng.After(idle))
 	}
 }
 
@@ -143,7 +144,7 @@ func (s *sock) read(p []byte, until int64, control *readControl) (int, error) {
 func (s *sock) limit(until int64, control *readControl) {
 	s.rlimit, s.rcontrol = until, control
 	if control != nil {
-		s.rlimit = sooner(until, control.until.Load())
+		s.rlimit = codec.Sooner(until, control.until.Load())
 	}
 }
 
@@ -232,7 +233,7 @@ func (s *sock) writable(fd uintptr) bool {
 		n, errno := socket.Send(fd, s.wp[s.wn:])
 		if errno == syscall.EAGAIN {
 			s.writes = true
-			s.writeUntil.Store(s.eng.until(s.widle))
+			s.writeUntil.Store(s.eng.After(s.widle))
 			return false
 		}
 		if errno != 0 {
@@ -249,7 +250,7 @@ func (s *sock) writeConn(p []byte, idle time.Duration) (int, error) {
 	written := 0
 	s.writes = true
 	for {
-		s.writeUntil.Store(s.eng.until(idle))
+		s.writeUntil.Store(s.eng.After(idle))
 		n, err := s.nc.Write(p[written:])
 		written += n
 		if err == nil || written == len(p) {
@@ -288,7 +289,7 @@ func (s *sock) readEnded(err error) error {
 		if control.stopped.Load() {
 			return exchange.ErrInterrupted
 		}
-		s.rlimit = sooner(s.rlimit, control.until.Load())
+		s.rlimit = codec.Sooner(s.rlimit, control.until.Load())
 	}
 	return nil
 }

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // TestStreamsWithoutWaiting: each piece is passed on as it comes, the head
@@ -221,7 +223,7 @@ func TestSilentUploadKeepsItsAnswer(t *testing.T) {
 	defer finish()
 	const timeout = time.Second
 	transport := newTestTransport(t, newTestEngine(t), origin.Listener.Addr().String(), nil)
-	r := newRig(t, Options{Engine: newStillEngine(), Handler: &proxy{transport: transport}, BodyTimeout: timeout})
+	r := newRig(t, codec.ServerOptions{Engine: newStillEngine(), Handler: &proxy{transport: transport}, BodyTimeout: timeout})
 	c := r.dial()
 	conn := r.waiting()
 	conn.readUntil.Store(0)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -26,7 +27,7 @@ func TestTimeoutsOfClients(t *testing.T) {
 		"a body without an end": {chunked("5\r\nhello\r\n"), 408},
 	} {
 		for _, first := range []string{"", get + "\r\n"} {
-			rig := newRig(t, Options{Engine: newStillEngine(), Handler: handlerFunc(echo), HeadTimeout: short, IdleTimeout: short, BodyTimeout: short})
+			rig := newRig(t, codec.ServerOptions{Engine: newStillEngine(), Handler: handlerFunc(echo), HeadTimeout: short, IdleTimeout: short, BodyTimeout: short})
 			c := rig.dial()
 			conn := rig.waiting()
 			if sent := first + test.sent; sent != "" {
@@ -56,7 +57,7 @@ func TestSlowReaderIsGivenUp(t *testing.T) {
 	t.Parallel()
 	origin := newOrigin(t, endless)
 	var ended chan outcome
-	rig, transport := newProxyRig(t, origin.address, func(o *Options, _ *TransportOptions, p *proxy) {
+	rig, transport := newProxyRig(t, origin.address, func(o *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 		o.WriteTimeout = 200 * time.Millisecond
 		ended = outcomes(p)
 	})
@@ -72,7 +73,7 @@ func TestSlowReaderIsGivenUp(t *testing.T) {
 // however much the system would hold for it.
 func TestSlowReaderIsKept(t *testing.T) {
 	const timeout = time.Second
-	rig := newRig(t, Options{Engine: newStillEngine(), WriteTimeout: timeout, Handler: handlerFunc(func(x *exchange.Exchange) {
+	rig := newRig(t, codec.ServerOptions{Engine: newStillEngine(), WriteTimeout: timeout, Handler: handlerFunc(func(x *exchange.Exchange) {
 		x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, -1, flood{make([]byte, 16<<10)}
 	})})
 	c := rig.dial()
@@ -83,7 +84,7 @@ func TestSlowReaderIsKept(t *testing.T) {
 	eventually(t, "a write waits", func() bool { return conn.writeUntil.Load() > 0 })
 	for range 5 {
 		until := conn.writeUntil.Load()
-		skip(rig.engine, timeout-sweepTick)
+		skip(rig.engine, timeout-codec.SweepInterval)
 		if _, err := io.CopyN(io.Discard, c.r, 640<<10); err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +112,7 @@ func endless(o *origin, nc net.Conn) {
 func TestOldIdleDeadlineEndsNothing(t *testing.T) {
 	const idle = time.Minute
 	serving, hold := make(chan struct{}), make(chan struct{})
-	rig := newRig(t, Options{Engine: newStillEngine(), IdleTimeout: idle, Handler: handlerFunc(func(x *exchange.Exchange) {
+	rig := newRig(t, codec.ServerOptions{Engine: newStillEngine(), IdleTimeout: idle, Handler: handlerFunc(func(x *exchange.Exchange) {
 		if x.Request.Path == "/held" {
 			close(serving)
 			<-hold
@@ -148,8 +149,8 @@ func TestOldReadDeadlineEndsNothing(t *testing.T) {
 	engine := newStillEngine()
 	s := new(sock)
 	s.init(server, engine)
-	engine.add(s)
-	defer engine.remove(s)
+	engine.Add(s)
+	defer engine.Remove(s)
 	buf := make([]byte, 1)
 	sent := make(chan error, 1)
 	go func() {
@@ -159,7 +160,7 @@ func TestOldReadDeadlineEndsNothing(t *testing.T) {
 		_, err := client.Write([]byte("x"))
 		sent <- err
 	}()
-	if n, err := s.read(buf, engine.until(short), nil); n != 1 || err != nil {
+	if n, err := s.read(buf, engine.After(short), nil); n != 1 || err != nil {
 		t.Fatalf("read %d, %v", n, err)
 	}
 	if err := <-sent; err != nil {
@@ -172,17 +173,17 @@ func TestOldReadDeadlineEndsNothing(t *testing.T) {
 	if _, err := client.Write([]byte("y")); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.read(buf, engine.until(short), nil); n != 1 || err != nil {
+	if n, err := s.read(buf, engine.After(short), nil); n != 1 || err != nil {
 		t.Errorf("a later read: %d, %v", n, err)
 	}
 	runEngine(t, engine) // from here on time passes by itself
-	if _, err := s.read(buf, engine.until(short), nil); !errors.Is(err, exchange.ErrTimeout) {
+	if _, err := s.read(buf, engine.After(short), nil); !errors.Is(err, exchange.ErrTimeout) {
 		t.Errorf("a read of what does not come: %v", err)
 	}
 	if _, err := client.Write([]byte("z")); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.read(buf, engine.until(time.Minute), nil); n != 1 || err != nil {
+	if n, err := s.read(buf, engine.After(time.Minute), nil); n != 1 || err != nil {
 		t.Errorf("a read after one that timed out: %d, %v", n, err)
 	}
 }
@@ -229,8 +230,8 @@ func TestOldWriteDeadlinesEndNothing(t *testing.T) {
 	engine := newStillEngine()
 	s := new(sock)
 	s.init(server, engine)
-	engine.add(s)
-	defer engine.remove(s)
+	engine.Add(s)
+	defer engine.Remove(s)
 	const size = 16 << 20 // more than any socket's buffer
 	read := make(chan error, 1)
 	go func() {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 )
@@ -34,7 +35,7 @@ type tlsRig struct {
 
 const tlsName = "example.com" // what httptest's certificate is for
 
-func newTLSRig(t *testing.T, handler http.HandlerFunc, change func(*Options, *TransportOptions, *proxy)) *tlsRig {
+func newTLSRig(t *testing.T, handler http.HandlerFunc, change func(*codec.ServerOptions, *codec.TransportOptions, *proxy)) *tlsRig {
 	t.Helper()
 	r := &tlsRig{origin: httptest.NewUnstartedServer(handler), roots: x509.NewCertPool()}
 	r.origin.Config.ErrorLog = log.New(io.Discard, "", 0) // refused handshakes are wanted
@@ -43,8 +44,8 @@ func newTLSRig(t *testing.T, handler http.HandlerFunc, change func(*Options, *Tr
 	r.roots.AddCert(r.origin.Certificate())
 	engine := newTestEngine(t)
 	p := &proxy{}
-	options := Options{Engine: engine, Handler: p}
-	r.transport = newTestTransport(t, engine, r.origin.Listener.Addr().String(), func(o *TransportOptions) {
+	options := codec.ServerOptions{Engine: engine, Handler: p}
+	r.transport = newTestTransport(t, engine, r.origin.Listener.Addr().String(), func(o *codec.TransportOptions) {
 		o.TLS = &tls.Config{RootCAs: r.roots, ServerName: tlsName}
 		change(&options, o, p)
 	})
@@ -74,7 +75,7 @@ func (r *tlsRig) dialTLS() *client {
 	return c
 }
 
-func unchanged(*Options, *TransportOptions, *proxy) {}
+func unchanged(*codec.ServerOptions, *codec.TransportOptions, *proxy) {}
 
 func TestTLSOnBothSides(t *testing.T) {
 	r := newTLSRig(t, func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +86,7 @@ func TestTLSOnBothSides(t *testing.T) {
 		w.Header().Set("X-Seen", r.Method+" "+r.Host+r.URL.RequestURI())
 		_, _ = w.Write(body)
 		_, _ = w.Write([]byte("!"))
-	}, func(_ *Options, _ *TransportOptions, p *proxy) {
+	}, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 		p.prepare = func(x *exchange.Exchange) {
 			if x.Request.Scheme != "https" {
 				t.Errorf("scheme %q", x.Request.Scheme)
@@ -135,7 +136,7 @@ func (b flood) Close() error              { return nil }
 func TestTLSClientThatDoesNotRead(t *testing.T) {
 	t.Parallel()
 	done := make(chan error, 1)
-	r := newTLSRig(t, nil, func(o *Options, _ *TransportOptions, _ *proxy) {
+	r := newTLSRig(t, nil, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) {
 		o.WriteTimeout = 50 * time.Millisecond
 		o.Handler = &watched{
 			serve: func(x *exchange.Exchange) {
@@ -191,7 +192,7 @@ func TestDrainWithDeafTLSClient(t *testing.T) {
 	}
 	listener := &alertingListener{Listener: inner, config: &tls.Config{Certificates: r.origin.TLS.Certificates}}
 	serving := make(chan struct{})
-	r.rig = newRigOn(t, listener, exchange.Conn{ID: 1, TLS: &tls.ConnectionState{}}, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+	r.rig = newRigOn(t, listener, exchange.Conn{ID: 1, TLS: &tls.ConnectionState{}}, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 		x.Response.Status, x.Response.ContentLength = 200, -1
 		x.Response.Body = flood{bytes.Repeat([]byte("x"), 16<<10)}
 		close(serving)
@@ -199,7 +200,7 @@ func TestDrainWithDeafTLSClient(t *testing.T) {
 	c := r.dialTLS()
 	c.send(get + "\r\n")
 	<-serving
-	conn := r.server.all()[0]
+	conn := r.server.Conns()[0]
 	eventually(t, "a write that waits", func() bool { return conn.writeUntil.Load() != 0 && socket.Unacknowledged(conn.nc) > 100<<10 })
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -214,7 +215,7 @@ func TestDrainWithDeafTLSClient(t *testing.T) {
 func TestLastResponseOverTLS(t *testing.T) {
 	const size = 3 << 20
 	asked, answer := make(chan struct{}), make(chan struct{})
-	r := newTLSRig(t, nil, func(o *Options, _ *TransportOptions, _ *proxy) {
+	r := newTLSRig(t, nil, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) {
 		o.Handler = handlerFunc(func(x *exchange.Exchange) {
 			asked <- struct{}{}
 			<-answer
@@ -249,7 +250,7 @@ func (p paced) Read(b []byte) (int, error) {
 // response, TLS's farewell would.
 func TestCutTLSResponseDoesNotLookWhole(t *testing.T) {
 	for _, cut := range []bool{false, true} {
-		r := newTLSRig(t, nil, func(o *Options, _ *TransportOptions, _ *proxy) {
+		r := newTLSRig(t, nil, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) {
 			o.Handler = handlerFunc(func(x *exchange.Exchange) {
 				x.Response.Status, x.Response.ContentLength = 200, -1
 				x.Response.Body = &broken{cut: cut}
@@ -294,7 +295,7 @@ func (a *watched) Done(_ *exchange.Exchange, err error) { a.done(err) }
 func TestTLSClientGoes(t *testing.T) {
 	t.Parallel()
 	began, cause := make(chan struct{}), make(chan error, 1)
-	r := newTLSRig(t, nil, func(o *Options, _ *TransportOptions, _ *proxy) {
+	r := newTLSRig(t, nil, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) {
 		o.Handler = handlerFunc(func(x *exchange.Exchange) {
 			close(began)
 			happens(func() bool { return x.Cause() != nil })
@@ -316,7 +317,7 @@ func TestTLSClientGoes(t *testing.T) {
 func TestSlowTLSClients(t *testing.T) {
 	t.Parallel()
 	shaken := func() (*tlsRig, *client) {
-		r := newTLSRig(t, nil, func(o *Options, _ *TransportOptions, _ *proxy) {
+		r := newTLSRig(t, nil, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) {
 			o.Engine, o.Handler = newStillEngine(), handlerFunc(echo)
 			o.HeadTimeout, o.BodyTimeout = 50*time.Millisecond, 50*time.Millisecond
 		})
@@ -417,7 +418,7 @@ func (c lateConn) Write(p []byte) (int, error) {
 // after it, and TLS does not survive a write that a deadline ends.
 func TestWriteThatEndsTooLate(t *testing.T) {
 	s := &sock{}
-	s.init(lateConn{s: s}, NewEngine())
+	s.init(lateConn{s: s}, codec.NewEngine())
 	if n, err := s.write([]byte("x"), time.Second); n != 1 || !errors.Is(err, exchange.ErrTimeout) {
 		t.Errorf("%d, %v", n, err)
 	}

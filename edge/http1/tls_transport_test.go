@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 )
@@ -53,7 +54,7 @@ func TestTLSEndpointIsVerified(t *testing.T) {
 		reached := false
 		failures := make(chan *exchange.Error, 1)
 		r := newTLSRig(t, func(http.ResponseWriter, *http.Request) { reached = true },
-			func(_ *Options, o *TransportOptions, p *proxy) {
+			func(_ *codec.ServerOptions, o *codec.TransportOptions, p *proxy) {
 				spoil(o.TLS)
 				p.failed = func(err error) { failures <- exchange.AsError(err) }
 			})
@@ -69,7 +70,7 @@ func TestTLSEndpointIsVerified(t *testing.T) {
 	}
 	// The host of the address counts where nothing else is said: httptest's
 	// certificate is for 127.0.0.1, too.
-	r := newTLSRig(t, func(http.ResponseWriter, *http.Request) {}, func(_ *Options, o *TransportOptions, _ *proxy) { o.TLS.ServerName = "" })
+	r := newTLSRig(t, func(http.ResponseWriter, *http.Request) {}, func(_ *codec.ServerOptions, o *codec.TransportOptions, _ *proxy) { o.TLS.ServerName = "" })
 	c := r.dialTLS()
 	c.send(get + "\r\n")
 	if got := c.receive(http.MethodGet); got.status != 200 {
@@ -84,7 +85,7 @@ func TestSilentTLSEndpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	transport := newTestTransport(t, newTestEngine(t), listener.Addr().String(), func(o *TransportOptions) {
+	transport := newTestTransport(t, newTestEngine(t), listener.Addr().String(), func(o *codec.TransportOptions) {
 		o.TLS, o.ConnectTimeout = &tls.Config{}, 20*time.Millisecond
 	})
 	failure := exchange.AsError(transport.RoundTrip(&exchange.Exchange{Request: exchange.Request{Method: "GET", Path: "/"}}))
@@ -112,7 +113,7 @@ func TestEarlyAnswerOfDeafEndpoint(t *testing.T) {
 		}
 		_, _ = io.WriteString(nc, "HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n")
 		<-ended
-	}, func(_ *Options, o *TransportOptions, _ *proxy) {
+	}, func(_ *codec.ServerOptions, o *codec.TransportOptions, _ *proxy) {
 		o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := new(net.Dialer).DialContext(ctx, network, address)
 			if err != nil {
@@ -169,7 +170,7 @@ func TestSurplusBytesOverTLS(t *testing.T) {
 				_, _ = io.WriteString(nc, evil)
 			}
 			_, _ = io.Copy(io.Discard, nc) // until the gateway closes it
-		}, func(_ *Options, o *TransportOptions, p *proxy) {
+		}, func(_ *codec.ServerOptions, o *codec.TransportOptions, p *proxy) {
 			p.served = func(*exchange.Exchange) { <-pull }
 			o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 				nc, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -239,8 +240,8 @@ func TestLimitOfAnEarlierUpload(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		_, _ = io.WriteString(w, "ok")
 	}, unchanged)
-	engine := NewEngine() // nobody runs it: its clock is this test's
-	transport := newTestTransport(t, engine, r.origin.Listener.Addr().String(), func(o *TransportOptions) {
+	engine := codec.NewEngine() // nobody runs it: its clock is this test's
+	transport := newTestTransport(t, engine, r.origin.Listener.Addr().String(), func(o *codec.TransportOptions) {
 		o.TLS = &tls.Config{RootCAs: r.roots, ServerName: tlsName}
 	})
 	post := func(length int64) (*exchange.Exchange, *stepped) {
@@ -254,7 +255,7 @@ func TestLimitOfAnEarlierUpload(t *testing.T) {
 		t.Fatal(err)
 	}
 	close(body.end) // behind the response
-	<-x.Response.Body.(*call).upload.done
+	<-x.Response.Body.(*upstreamRequest).upload.done
 	x.CloseResponse()
 	x.Release()
 	if stats := transport.Stats(); stats.Idle != 1 {
@@ -267,7 +268,7 @@ func TestLimitOfAnEarlierUpload(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- transport.RoundTrip(x) }()
 	eventually(t, "the response is awaited", func() bool { return conn.readUntil.Load() != 0 })
-	engine.sweepAll(engine.base.Add(10*time.Second), nil)
+	engine.Tick(engine.Epoch.Add(10 * time.Second))
 	close(body.end)
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/chaos/lab/freeport"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -41,7 +42,7 @@ func TestEarlyResponse(t *testing.T) {
 				})
 				t.Cleanup(func() { close(over) })
 				var ended chan outcome
-				rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) { ended = outcomes(p) })
+				rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) { ended = outcomes(p) })
 				c := rig.dial()
 				c.send(framed)
 				sent := make(chan int, 1)
@@ -104,7 +105,7 @@ func TestConnectFailures(t *testing.T) {
 		"no local port":     {short(syscall.EADDRNOTAVAIL), nil, exchange.FaultGateway, false},
 		"no route to there": {short(syscall.EHOSTUNREACH), nil, exchange.FaultUpstream, false},
 	} {
-		transport := newTestTransport(t, newTestEngine(t), refusing, func(o *TransportOptions) {
+		transport := newTestTransport(t, newTestEngine(t), refusing, func(o *codec.TransportOptions) {
 			o.Dial = test.dial
 			o.ConnectTimeout = 100 * time.Millisecond
 		})
@@ -164,7 +165,7 @@ func TestTimeoutsOfEndpoints(t *testing.T) {
 			engine := newStillEngine()
 			var ended chan outcome
 			var failed chan error
-			rig, transport := newProxyRig(t, origin.address, func(o *Options, u *TransportOptions, p *proxy) {
+			rig, transport := newProxyRig(t, origin.address, func(o *codec.ServerOptions, u *codec.TransportOptions, p *proxy) {
 				o.Engine, u.Engine = engine, engine
 				ended = outcomes(p)
 				p.prepare = func(x *exchange.Exchange) {
@@ -189,13 +190,13 @@ func TestTimeoutsOfEndpoints(t *testing.T) {
 				c.send("\r\n")
 			}
 			for _, text := range test.says {
-				conn := engine.awaiting(t)
-				skip(engine, short/2-sweepTick)
+				conn := awaiting(t, engine)
+				skip(engine, short/2-codec.SweepInterval)
 				conn.readUntil.Store(0)
 				says <- text
 			}
 			if test.phase != exchange.PhaseUnknown {
-				engine.awaiting(t)
+				awaiting(t, engine)
 				skip(engine, short)
 				if test.deadline {
 					skip(engine, 2*time.Hour)
@@ -222,14 +223,12 @@ func TestTimeoutsOfEndpoints(t *testing.T) {
 }
 
 // awaiting returns the only connection to an endpoint as soon as it waits with a limit.
-func (e *Engine) awaiting(t *testing.T) *upConn {
+func awaiting(t *testing.T, e *codec.Engine) *upstreamConn {
 	t.Helper()
-	var conn *upConn
+	var conn *upstreamConn
 	eventually(t, "an endpoint is waited for", func() bool {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		for _, item := range e.swept {
-			if c, ok := item.(*upConn); ok {
+		for _, item := range e.AppendSwept(nil) {
+			if c, ok := item.(*upstreamConn); ok {
 				conn = c
 			}
 		}
@@ -264,7 +263,7 @@ func TestClientGone(t *testing.T) {
 	} {
 		var ended chan outcome
 		var failed chan error
-		rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+		rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 			failed, ended = failures(p), outcomes(p)
 		})
 		c := rig.dial()
@@ -336,7 +335,7 @@ func TestBadUploads(t *testing.T) {
 	} {
 		origin := newOrigin(t, func(o *origin, nc net.Conn) { o.readUntil(nc, "0\r\n\r\n") })
 		var failed chan error
-		rig, transport := newProxyRig(t, origin.address, func(o *Options, u *TransportOptions, p *proxy) {
+		rig, transport := newProxyRig(t, origin.address, func(o *codec.ServerOptions, u *codec.TransportOptions, p *proxy) {
 			o.Engine = newStillEngine() // else a client that ends its side may count as gone
 			u.Engine, failed = o.Engine, failures(p)
 		})
@@ -361,7 +360,7 @@ func TestBadUploads(t *testing.T) {
 // TestUploadThatNeverBegan: who gives an upload up before the body was pulled
 // leaves the body as it was, for another attempt.
 func TestUploadThatNeverBegan(t *testing.T) {
-	c := newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+	c := newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 		u := &upload{body: x.Request.Body, done: make(chan struct{})}
 		go func() {
 			happens(u.claimed.Load)
@@ -396,7 +395,7 @@ func (c lateWrites) Write(p []byte) (int, error) {
 func TestAnswerToTheLastByte(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		endpoint, conns := new(origin), 0
-		transport := newTestTransport(t, newTestEngine(t), "a.test:80", func(o *TransportOptions) {
+		transport := newTestTransport(t, newTestEngine(t), "a.test:80", func(o *codec.TransportOptions) {
 			o.Dial = func(context.Context, string, string) (net.Conn, error) {
 				conns++
 				near, far := net.Pipe()

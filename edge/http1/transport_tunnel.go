@@ -8,8 +8,8 @@ import (
 
 // upTunnel is the endpoint's side of a switched connection.
 type upTunnel struct {
-	call  *call
-	c     *upConn
+	call  *upstreamRequest
+	c     *upstreamConn
 	close sync.Once
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -54,7 +55,7 @@ func TestTunnel(t *testing.T) {
 	})
 	var ended chan outcome
 	var counts [2]int64
-	rig, transport := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+	rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 		ended = outcomes(p)
 		tell := p.done
 		p.done = func(x *exchange.Exchange, err error) {
@@ -95,7 +96,7 @@ func TestTunnelLeavesItsRequest(t *testing.T) {
 		_, _ = io.Copy(nc, nc)
 	})
 	seen := make(chan string, 1)
-	rig, _ := newProxyRig(t, origin.address, func(_ *Options, _ *TransportOptions, p *proxy) {
+	rig, _ := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 		p.done = func(x *exchange.Exchange, _ error) { seen <- x.Request.Method + " " + x.Request.Path }
 	})
 	c := tunnelled(t, rig, "")
@@ -161,7 +162,7 @@ func TestTunnelEnds(t *testing.T) {
 				o.readUntil(nc, "never")
 			})
 			var ended chan outcome
-			rig, transport := newProxyRig(t, origin.address, func(o *Options, _ *TransportOptions, p *proxy) {
+			rig, transport := newProxyRig(t, origin.address, func(o *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) {
 				ended = outcomes(p)
 				o.TunnelTimeout = time.Minute
 				if strings.Contains(name, "silence") {
@@ -198,10 +199,10 @@ func TestSilentSideOfATunnel(t *testing.T) {
 			toClient, client := net.Pipe()
 			toEndpoint, endpoint := net.Pipe()
 			engine := newTestEngine(t)
-			transport := newTestTransport(t, engine, "a.test:80", func(o *TransportOptions) {
+			transport := newTestTransport(t, engine, "a.test:80", func(o *codec.TransportOptions) {
 				o.Dial = func(context.Context, string, string) (net.Conn, error) { return toEndpoint, nil }
 			})
-			server, err := NewServer(Options{Engine: engine, Handler: &proxy{transport: transport}, TunnelTimeout: time.Second})
+			server, err := NewServer(codec.ServerOptions{Engine: engine, Handler: &proxy{transport: transport}, TunnelTimeout: time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -303,7 +304,7 @@ func (t *brokenTunnel) aMoment() bool {
 func serveBroken(t *testing.T, tunnel *brokenTunnel) *client {
 	t.Helper()
 	tunnel.closed = make(chan struct{})
-	return tunnelled(t, newRig(t, Options{Handler: handlerFunc(func(x *exchange.Exchange) {
+	return tunnelled(t, newRig(t, codec.ServerOptions{Handler: handlerFunc(func(x *exchange.Exchange) {
 		x.Response.Status, x.Response.Upgrade, x.Response.Tunnel = 101, "WebSocket", tunnel
 		x.Response.Header.Add("Sec-WebSocket-Accept", "a")
 	})}), "")
@@ -389,7 +390,7 @@ func TestDrainEndsHalfClosedTunnels(t *testing.T) {
 		ended <- struct{}{} // the client has ended its side
 		<-ended
 	})
-	rig, _ := newProxyRig(t, origin.address, func(o *Options, _ *TransportOptions, _ *proxy) { o.TunnelTimeout = time.Hour })
+	rig, _ := newProxyRig(t, origin.address, func(o *codec.ServerOptions, _ *codec.TransportOptions, _ *proxy) { o.TunnelTimeout = time.Hour })
 	c := tunnelled(t, rig, "")
 	_ = c.Conn.(*net.TCPConn).CloseWrite()
 	<-ended

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -23,7 +24,7 @@ const lastWrite = 20 * time.Millisecond
 // upload sends a request's body while the response is awaited, and perhaps
 // already passed on.
 type upload struct {
-	c    *upConn
+	c    *upstreamConn
 	body exchange.Body
 	kind bodyKind
 	// claimed is set by the first of two: the goroutine, which then pulls the body,
@@ -45,10 +46,10 @@ type upload struct {
 	failure *exchange.Error
 }
 
-func (call *call) startUpload() {
+func (call *upstreamRequest) startUpload() {
 	kind, _ := requestFraming(&call.x.Request)
 	u := &upload{c: call.c, body: call.x.Request.Body, kind: kind, done: make(chan struct{})}
-	u.moved.Store(call.t.eng.now.Load())
+	u.moved.Store(call.t.eng.Now())
 	call.upload = u
 	go u.start(call.x.Request.ContentLength, call.writeIdle(), call.x.Timeouts.Head)
 }
@@ -65,18 +66,15 @@ func (u *upload) start(left int64, idle, head time.Duration) {
 }
 
 // writeIdle is how long a write may go without progress.
-func (call *call) writeIdle() time.Duration {
-	if idle := call.x.Timeouts.Idle; idle > 0 {
-		return idle
-	}
-	return call.t.options.WriteTimeout
+func (call *upstreamRequest) writeIdle() time.Duration {
+	return call.x.Timeouts.IdleOr(call.t.options.WriteTimeout)
 }
 
 // run sends the body; left is its length, unless it is chunked.
 func (u *upload) run(left int64, idle, head time.Duration) {
 	eng := u.c.eng
-	buf := eng.getBuffer()
-	defer eng.putBuffer(buf)
+	buf := eng.GetBuffer(codec.BufferLarge)
+	defer eng.PutBuffer(buf)
 	for u.kind != bodyLength || left > 0 {
 		piece, err := u.body.Next()
 		if errors.Is(err, io.EOF) {
@@ -94,23 +92,23 @@ func (u *upload) run(left int64, idle, head time.Duration) {
 				u.last.Store(true)
 			}
 		}
-		if !u.sent(u.write(buf.b[:0], piece, idle)) {
+		if !u.sent(u.write(buf.B[:0], piece, idle)) {
 			return
 		}
-		u.moved.Store(eng.now.Load())
+		u.moved.Store(eng.Now())
 	}
 	if u.kind == bodyChunked {
 		u.last.Store(true)
-		_, err := u.c.write(appendLastChunk(buf.b[:0], u.body.Trailer()), idle)
+		_, err := u.c.write(appendLastChunk(buf.B[:0], u.body.Trailer()), idle)
 		if !u.sent(err) {
 			return
 		}
 	} else if left != 0 {
-		u.fail(&exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultGateway, Wrote: true, Err: errBodyLength})
+		u.fail(&exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultGateway, Wrote: true, Err: codec.ErrBodyLength})
 		return
 	}
 	u.complete = true
-	u.c.limitReads(&u.response, eng.until(head))
+	u.c.limitReads(&u.response, eng.After(head))
 }
 
 // fail records a failure of the request's body and ends the exchange.
@@ -148,7 +146,7 @@ func (u *upload) sent(err error) bool {
 	}
 	u.reset = errors.Is(err, syscall.ECONNRESET)
 	if !errors.Is(err, exchange.ErrInterrupted) {
-		u.c.limitReads(&u.response, u.c.eng.until(afterBrokenSend))
+		u.c.limitReads(&u.response, u.c.eng.After(afterBrokenSend))
 	}
 	return false
 }
@@ -191,10 +189,10 @@ func (u *upload) endsByItself() bool {
 
 // switchProtocol makes a tunnel of the connection, if that was asked for.
 // n is the length of the response's head.
-func (call *call) switchProtocol(n int) *exchange.Error {
+func (call *upstreamRequest) switchProtocol(n int) *exchange.Error {
 	asked, agreed := call.x.Request.Upgrade, call.head.switchTo()
 	if asked == "" || !exchange.EqualFold(asked, agreed) || call.upload != nil {
-		return call.failed(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", errNotAsked))
+		return call.failed(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", codec.ErrUnrequestedUpgrade))
 	}
 	call.in.r += n
 	call.x.Response.Upgrade = agreed

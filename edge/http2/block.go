@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -34,28 +35,23 @@ type block struct {
 	trims    bool // whitespace at the ends of a value is forgiven: Go's servers send it
 	// malformed is the first error. tooMuch is the limit that was exceeded;
 	// later fields are then ignored.
-	malformed, tooMuch Reason
+	malformed, tooMuch codec.Reason
 
-	host       string
-	hosts      int
-	length     int64 // -1: not announced
-	expects    bool
-	badExpect  bool
-	trailer    string // names of announced trailer fields
-	teTrailers bool
-	cookies    []string // values of its Cookie fields
-	cookieAt   int      // where the joined one is in fields
+	codec.HopFields // Length is -1 if none is announced
+	teTrailers      bool
+	cookies         []string // values of its Cookie fields
+	cookieAt        int      // where the joined one is in fields
 }
 
 // reset makes b ready for another block and keeps its memory.
 func (b *block) reset() {
 	b.fields.Reset()
 	clear(b.cookies)
-	*b = block{fields: b.fields, cookies: b.cookies[:0], maxSize: b.maxSize, maxCount: b.maxCount, trims: b.trims, length: -1}
+	*b = block{fields: b.fields, cookies: b.cookies[:0], maxSize: b.maxSize, maxCount: b.maxCount, trims: b.trims, HopFields: codec.HopFields{Length: -1}}
 }
 
-func (b *block) bad(reason Reason) {
-	if b.malformed == ReasonNone {
+func (b *block) bad(reason codec.Reason) {
+	if b.malformed == codec.ReasonNone {
 		b.malformed = reason
 	}
 }
@@ -68,11 +64,11 @@ func (b *block) emit(f hpack.HeaderField) {
 	}
 	switch {
 	case b.size > b.maxSize:
-		b.tooMuch = ReasonFieldsTooLarge
+		b.tooMuch = codec.ReasonFieldsTooLarge
 	case b.count > b.maxCount:
-		b.tooMuch = ReasonTooManyFields
+		b.tooMuch = codec.ReasonTooManyFields
 	}
-	if b.tooMuch != ReasonNone {
+	if b.tooMuch != codec.ReasonNone {
 		return
 	}
 	if f.Name != "" && f.Name[0] == ':' {
@@ -81,19 +77,19 @@ func (b *block) emit(f hpack.HeaderField) {
 	}
 	b.regular = true
 	if b.trims {
-		f.Value = strings.Trim(f.Value, " \t")
+		f.Value = codec.TrimSpace(f.Value)
 	}
 	switch {
-	case !consists(f.Name, classLower):
-		b.bad(ReasonFieldName)
+	case !codec.Consists(f.Name, codec.ClassLower):
+		b.bad(codec.ReasonFieldName)
 		return
-	case !isText(f.Value):
-		b.bad(ReasonFieldValue)
+	case !codec.IsFieldValue(f.Value):
+		b.bad(codec.ReasonFieldValue)
 		return
 	}
 	field := exchange.Field{Name: f.Name, Value: f.Value, ID: exchange.LookupField(f.Name), Valid: true}
 	switch {
-	case endsHere(field.ID):
+	case codec.IsHopByHop(field.ID):
 		b.take(field)
 	case field.ID == exchange.FieldCookie:
 		b.cookie(field)
@@ -120,11 +116,11 @@ func (b *block) pseudo(f hpack.HeaderField) {
 	case ":status":
 		bit, to = sawStatus, &b.status
 	default:
-		b.bad(ReasonPseudo)
+		b.bad(codec.ReasonPseudo)
 		return
 	}
 	if b.regular || b.seen&bit != 0 {
-		b.bad(ReasonPseudo)
+		b.bad(codec.ReasonPseudo)
 	}
 	b.seen |= bit
 	*to = f.Value
@@ -133,32 +129,18 @@ func (b *block) pseudo(f hpack.HeaderField) {
 // take notes a field that ends at this hop.
 func (b *block) take(field exchange.Field) {
 	switch field.ID {
-	case exchange.FieldHost:
-		b.hosts++
-		b.host = field.Value
-	case exchange.FieldContentLength:
-		n, ok := parseLength(field.Value)
-		if !ok || b.length >= 0 {
-			b.bad(ReasonContentLength)
-		}
-		b.length = n
-	case exchange.FieldExpect:
-		if exchange.EqualFold(field.Value, "100-continue") {
-			b.expects = true
-		} else {
-			b.badExpect = true
-		}
 	case exchange.FieldTE:
 		if !exchange.EqualFold(field.Value, "trailers") {
-			b.bad(ReasonConnection) // RFC 9113, section 8.2.2
+			b.bad(codec.ReasonConnection) // RFC 9113, section 8.2.2
 		}
 		b.teTrailers = true
 	case exchange.FieldConnection, exchange.FieldKeepAlive, exchange.FieldProxyConnection,
 		exchange.FieldTransferEncoding, exchange.FieldUpgrade:
-		b.bad(ReasonConnection)
-	case exchange.FieldTrailer:
-		b.trailer = field.Value
-	default: // Proxy-Auth* end here
+		b.bad(codec.ReasonConnection)
+	default:
+		if b.Add(field.ID, field.Value); b.BadLength {
+			b.bad(codec.ReasonContentLength)
+		}
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // Frames that carry nothing cost the receiver as much as others, so a peer has a
@@ -73,11 +75,11 @@ func (l *link) spend(n int) *fault {
 	if b.tokens -= n; b.tokens >= 0 {
 		return nil
 	}
-	now := l.eng.now.Load()
+	now := l.eng.Now()
 	b.earn(int((now - b.at) / int64(budgetEach)))
 	b.at = now
 	if b.tokens < 0 {
-		return &fault{http2.ErrCodeEnhanceYourCalm, ReasonControlFlood}
+		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonControlFlood}
 	}
 	return nil
 }
@@ -88,11 +90,11 @@ func (l *link) wasted() *fault {
 	if l.opts.resets {
 		return nil
 	}
-	b, now := &l.budget, l.eng.now.Load()
+	b, now := &l.budget, l.eng.Now()
 	b.resets = max(0, b.resets-int((now-b.since)/int64(budgetReset)))
 	b.since = now
 	if b.resets++; b.resets > budgetResets && b.resets > b.opened/2 {
-		return &fault{http2.ErrCodeEnhanceYourCalm, ReasonResetFlood}
+		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonResetFlood}
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestClientReadsInSmallSteps(t *testing.T) {
 	const size = 3 << 20
 	arrived, release, sent := make(chan struct{}), make(chan struct{}), make(chan struct{}, 10)
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		switch x.Request.Path {
 		case "/":
 			answer(x, 200, string(make([]byte, size)))
@@ -58,7 +59,7 @@ func TestClientReadsInSmallSteps(t *testing.T) {
 	}
 	for _, err := range []error{get("/next"), func() error { close(release); return <-other }()} {
 		if err != nil {
-			t.Errorf("another request: %v; %v", err, r.server.Stats().Refused)
+			t.Errorf("another request: %v; %v", err, r.server.Stats().Rejected)
 		}
 	}
 }

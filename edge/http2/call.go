@@ -7,11 +7,12 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // call is one exchange on a stream to the endpoint, and the response's body.
-type call struct {
+type upstreamRequest struct {
 	stream
 	attempt
 	upload upload
@@ -26,7 +27,7 @@ type call struct {
 // replaced as a whole, so that nothing of one exchange reaches the next.
 type attempt struct {
 	t      *Transport
-	conn   *clientConn
+	conn   *upstreamConn
 	x      *exchange.Exchange
 	method string
 
@@ -34,7 +35,7 @@ type attempt struct {
 	sentAt   int64 // the engine's time at which it was queued
 	queuedIt bool  // the request was queued
 	finished bool
-	held     bool // the body waits until the endpoint asks for it; see TransportOptions.HoldBodies
+	held     bool // the body waits until the endpoint asks for it; see codec.TransportOptions.HoldBodies
 	deadline int64
 
 	// The connection's mu guards these: the reader sets them.
@@ -44,35 +45,33 @@ type attempt struct {
 	announced     int64
 	interims      []interim // those that the client has not been sent yet
 	interimSize   int       // their bytes
-	interimBudget exchange.InterimBudget
+	interimBudget codec.InterimBudget
 	headUntil     int64 // the engine's time at which the response must have begun
 }
 
 var (
-	_ exchange.Interrupter = (*call)(nil)
-	_ exchange.Releaser    = (*call)(nil)
+	_ exchange.Interrupter = (*upstreamRequest)(nil)
+	_ exchange.Releaser    = (*upstreamRequest)(nil)
 )
-
-func newCall() *call {
-	call := new(call)
-	call.init()
-	call.call = call
-	return call
-}
 
 // newCall returns a call for x on c, where x has a slot. The slot is released
 // when the call finishes, the call itself when x is over.
-func (t *Transport) newCall(c *clientConn, x *exchange.Exchange) *call {
-	call := t.eng.calls.Get().(*call)
+func (t *Transport) newCall(c *upstreamConn, x *exchange.Exchange) *upstreamRequest {
+	call, _ := t.eng.HTTP2Requests.Get().(*upstreamRequest)
+	if call == nil {
+		call = new(upstreamRequest)
+		call.init()
+		call.call = call
+	}
 	call.begin(&c.link)
-	call.attempt = attempt{t: t, conn: c, x: x, method: x.Request.Method, deadline: t.eng.at(x.Deadline)}
+	call.attempt = attempt{t: t, conn: c, x: x, method: x.Request.Method, deadline: t.eng.At(x.Deadline)}
 	call.upload = upload{call: call}
 	x.Keep(call)
 	return call
 }
 
 // Interrupt implements [exchange.Interrupter].
-func (call *call) Interrupt() {
+func (call *upstreamRequest) Interrupt() {
 	call.l.mu.Lock()
 	defer call.l.unlock()
 	call.fail(exchange.ErrInterrupted)
@@ -80,7 +79,7 @@ func (call *call) Interrupt() {
 
 // start sends the request and receives the response's head. After a failure
 // the call is finished.
-func (call *call) start() *exchange.Error {
+func (call *upstreamRequest) start() *exchange.Error {
 	failure := call.roundTrip()
 	if failure != nil {
 		call.finish()
@@ -88,7 +87,7 @@ func (call *call) start() *exchange.Error {
 	return failure
 }
 
-func (call *call) roundTrip() *exchange.Error {
+func (call *upstreamRequest) roundTrip() *exchange.Error {
 	x, t := call.x, call.t
 	if cause := x.Await(call); cause != nil {
 		return exchange.Cancelled(cause, exchange.PhaseConnect, false)
@@ -119,7 +118,7 @@ func (call *call) roundTrip() *exchange.Error {
 // sendRequest opens the stream and sends the header section, together with the
 // body if all of it has arrived and fits one frame and the windows. It reports
 // whether the body still has to be sent.
-func (call *call) sendRequest() (rest bool, err error) {
+func (call *upstreamRequest) sendRequest() (rest bool, err error) {
 	l, req := call.l, &call.x.Request
 	var first firstPiece
 	hasBody := req.Body != nil && req.ContentLength != 0
@@ -141,7 +140,7 @@ func (call *call) sendRequest() (rest bool, err error) {
 	}
 	call.open(l.nextID)
 	l.nextID += 2
-	call.headAt, call.sentAt, call.queuedIt = l.queued, l.eng.now.Load(), true
+	call.headAt, call.sentAt, call.queuedIt = l.queued, l.eng.Now(), true
 	l.budget.earn(budgetStream)
 	whole := first.whole && len(first.data) <= call.room()
 	if call.held = hasBody && !whole && call.t.options.HoldBodies; call.held {
@@ -152,7 +151,7 @@ func (call *call) sendRequest() (rest bool, err error) {
 	if hasBody && whole {
 		call.queueFirst(&first)
 	}
-	call.headUntil = sooner(l.eng.until(call.x.Timeouts.Head), call.deadline)
+	call.headUntil = codec.Sooner(l.eng.After(call.x.Timeouts.Head), call.deadline)
 	l.flush()
 	return hasBody && !whole, nil
 }
@@ -172,7 +171,7 @@ func (f *firstPiece) take(req *exchange.Request) {
 // trailerOf returns the trailer fields that follow a body that has ended. It
 // drops those that were not announced, because servers ignore them: see
 // Transport.trailers.
-func (call *call) trailerOf(req *exchange.Request) *exchange.Fields {
+func (call *upstreamRequest) trailerOf(req *exchange.Request) *exchange.Fields {
 	if call.t.trailers != nil {
 		return nil
 	}
@@ -180,7 +179,7 @@ func (call *call) trailerOf(req *exchange.Request) *exchange.Fields {
 }
 
 // queueFirst queues a body that is there completely. mu is held.
-func (call *call) queueFirst(f *firstPiece) {
+func (call *upstreamRequest) queueFirst(f *firstPiece) {
 	call.queue(f.data, f.trailer == nil)
 	if f.trailer != nil {
 		call.encoded, _ = appendFields(call.encoded[:0], f.trailer)
@@ -189,7 +188,7 @@ func (call *call) queueFirst(f *firstPiece) {
 }
 
 // awaitHead waits for the response's head and passes interim ones on.
-func (call *call) awaitHead() error {
+func (call *upstreamRequest) awaitHead() error {
 	l := call.l
 	l.mu.Lock()
 	defer l.unlock()
@@ -226,7 +225,7 @@ func (call *call) awaitHead() error {
 
 // passOn gives an interim response to the client. mu is held, but not while it
 // writes.
-func (call *call) passOn(next *interim) {
+func (call *upstreamRequest) passOn(next *interim) {
 	if call.x.Interim == nil {
 		return
 	}
@@ -237,7 +236,7 @@ func (call *call) passOn(next *interim) {
 }
 
 // fill puts the head into the exchange's response.
-func (call *call) fill() {
+func (call *upstreamRequest) fill() {
 	x := call.x
 	resp := &x.Response
 	ended, trailers := call.endedEmpty()
@@ -260,7 +259,7 @@ func (call *call) fill() {
 
 // endedEmpty reports whether the response has ended without a body, and whether
 // it has trailers.
-func (call *call) endedEmpty() (ended, trailers bool) {
+func (call *upstreamRequest) endedEmpty() (ended, trailers bool) {
 	call.l.mu.Lock()
 	defer call.l.unlock()
 	return call.peerEnded && !call.hasPiece(), call.trailer.Len() > 0
@@ -268,7 +267,7 @@ func (call *call) endedEmpty() (ended, trailers bool) {
 
 // failed converts an error of the stream into one of the exchange. It ends the
 // upload before it checks whether the body was pulled.
-func (call *call) failed(phase exchange.Phase, err error) *exchange.Error {
+func (call *upstreamRequest) failed(phase exchange.Phase, err error) *exchange.Error {
 	if failure, ok := errors.AsType[*exchange.Error](err); ok {
 		return failure // the request's body failed
 	}
@@ -291,10 +290,10 @@ func (call *call) failed(phase exchange.Phase, err error) *exchange.Error {
 	case errors.Is(err, exchange.ErrTimeout):
 		failure.Timeout = true
 	}
-	if reason, ok := errors.AsType[Reason](err); ok {
+	if reason, ok := errors.AsType[codec.Reason](err); ok {
 		failure.Err = fmt.Errorf("malformed response: %w", reason)
 		switch reason {
-		case ReasonFieldName, ReasonFieldValue, ReasonFieldsTooLarge, ReasonTooManyFields:
+		case codec.ReasonFieldName, codec.ReasonFieldValue, codec.ReasonFieldsTooLarge, codec.ReasonTooManyFields:
 			failure.Shared = true // fields may repeat what the client has sent
 		default:
 		}
@@ -307,7 +306,7 @@ func (call *call) failed(phase exchange.Phase, err error) *exchange.Error {
 // failure.Reused when the failure does not count against the endpoint: the end of
 // the connection was already reported, or the endpoint closed it after an idle
 // time, or refused the stream.
-func (call *call) inspectConn(failure *exchange.Error, refused *bool) (unsent bool) {
+func (call *upstreamRequest) inspectConn(failure *exchange.Error, refused *bool) (unsent bool) {
 	l := call.l
 	l.mu.Lock()
 	defer l.unlock()
@@ -333,7 +332,7 @@ func (call *call) inspectConn(failure *exchange.Error, refused *bool) (unsent bo
 
 // finish ends the stream, discards the rest of the response and releases the
 // connection's slot.
-func (call *call) finish() {
+func (call *upstreamRequest) finish() {
 	if call.finished {
 		return
 	}
@@ -345,7 +344,7 @@ func (call *call) finish() {
 }
 
 // leave takes the stream off the connection.
-func (call *call) leave() {
+func (call *upstreamRequest) leave() {
 	l := call.l
 	l.mu.Lock()
 	defer l.unlock()
@@ -358,19 +357,16 @@ func (call *call) leave() {
 
 // Release implements [exchange.Releaser]: nobody looks at the response any
 // more.
-func (call *call) Release() {
+func (call *upstreamRequest) Release() {
 	call.finish()
 	eng := call.t.eng
 	call.attempt, call.upload, call.l = attempt{}, upload{}, nil
 	call.header.Reset()
 	call.dropKept()
-	eng.calls.Put(call)
+	eng.HTTP2Requests.Put(call)
 }
 
 // writeIdle returns how long a write may go without progress.
-func (call *call) writeIdle() time.Duration {
-	if idle := call.x.Timeouts.Idle; idle > 0 {
-		return idle
-	}
-	return call.t.options.WriteTimeout
+func (call *upstreamRequest) writeIdle() time.Duration {
+	return call.x.Timeouts.IdleOr(call.t.options.WriteTimeout)
 }

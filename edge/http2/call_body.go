@@ -10,20 +10,20 @@ import (
 )
 
 var (
-	_ exchange.Body           = (*call)(nil)
-	_ exchange.DeadlineSetter = (*call)(nil)
-	_ exchange.Waiter         = (*call)(nil)
+	_ exchange.Body           = (*upstreamRequest)(nil)
+	_ exchange.DeadlineSetter = (*upstreamRequest)(nil)
+	_ exchange.Waiter         = (*upstreamRequest)(nil)
 )
 
 // Next implements [exchange.Body].
-func (call *call) Next() ([]byte, error) {
+func (call *upstreamRequest) Next() ([]byte, error) {
 	if call.finished {
 		if call.peerEnded || call.whole() {
 			return nil, io.EOF
 		}
 		return nil, &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultGateway, Wrote: true, Err: exchange.ErrClosed}
 	}
-	late := call.deadline != 0 && call.t.eng.now.Load() >= call.deadline
+	late := call.deadline != 0 && call.t.eng.Now() >= call.deadline
 	piece, err := call.pull(call.x.Timeouts.Idle, call.deadline)
 	if err == nil {
 		return piece, nil
@@ -50,15 +50,15 @@ func (call *call) Next() ([]byte, error) {
 // stream then ends in any other way than with END_STREAM, or not in time, the
 // response is still whole. The head must have come, and mu is held unless the call
 // is finished.
-func (call *call) whole() bool {
+func (call *upstreamRequest) whole() bool {
 	return exchange.Bodyless(call.method, call.status) || call.announced >= 0 && call.left == 0
 }
 
 // Waits implements [exchange.Waiter].
-func (call *call) Waits() bool { return !call.finished && !call.drained && call.waits() }
+func (call *upstreamRequest) Waits() bool { return !call.finished && !call.drained && call.waits() }
 
 // Buffered implements [exchange.Body].
-func (call *call) Buffered() ([]byte, bool) {
+func (call *upstreamRequest) Buffered() ([]byte, bool) {
 	if call.finished {
 		return nil, false
 	}
@@ -66,7 +66,7 @@ func (call *call) Buffered() ([]byte, bool) {
 }
 
 // Trailer implements [exchange.Body].
-func (call *call) Trailer() *exchange.Fields {
+func (call *upstreamRequest) Trailer() *exchange.Fields {
 	if !call.finished {
 		call.l.mu.Lock()
 		defer call.l.unlock()
@@ -78,17 +78,17 @@ func (call *call) Trailer() *exchange.Fields {
 }
 
 // Close implements [exchange.Body].
-func (call *call) Close() error {
+func (call *upstreamRequest) Close() error {
 	call.finish()
 	return nil
 }
 
 // SetDeadline implements [exchange.DeadlineSetter].
-func (call *call) SetDeadline(t time.Time) {
+func (call *upstreamRequest) SetDeadline(t time.Time) {
 	if call.finished {
 		return
 	}
 	call.l.mu.Lock()
 	defer call.l.unlock()
-	call.deadline = call.t.eng.at(t)
+	call.deadline = call.t.eng.At(t)
 }

@@ -20,7 +20,7 @@ func appendRequest(out []byte, req *exchange.Request, t *Transport) []byte {
 		out = appendNamed(out, indexMethodGET, req.Method)
 	}
 	scheme := byte(indexSchemeHTTP)
-	if t.dialer.TLS != nil {
+	if t.options.TLS != nil {
 		scheme = indexSchemeHTTPS
 	}
 	out = appendIndexed(out, scheme)

@@ -3,6 +3,7 @@ package http2
 import (
 	"strconv"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -19,25 +20,25 @@ type interim struct {
 }
 
 // takeHead takes a response's header section. mu is held.
-func (call *call) takeHead(b *block, end bool) Reason {
+func (call *upstreamRequest) takeHead(b *block, end bool) codec.Reason {
 	switch {
-	case b.malformed != ReasonNone:
+	case b.malformed != codec.ReasonNone:
 		return b.malformed
-	case b.tooMuch != ReasonNone:
+	case b.tooMuch != codec.ReasonNone:
 		return b.tooMuch
 	case b.seen != sawStatus || len(b.status) != 3:
-		return ReasonPseudo
+		return codec.ReasonPseudo
 	}
 	status, err := strconv.Atoi(b.status)
 	if err != nil || status < 100 || status == 101 || status > 599 {
-		return ReasonPseudo
+		return codec.ReasonPseudo
 	}
 	if status < 200 {
 		switch {
 		case end:
-			return ReasonTrailer
-		case !call.interimBudget.Spend(b.size, call.l.eng.now.Load()):
-			return ReasonHeaderFlood
+			return codec.ReasonTrailer
+		case !call.interimBudget.Spend(b.size, call.l.eng.Now()):
+			return codec.ReasonHeaderFlood
 		case status == 100:
 			call.continued = true
 		case call.interimSize+b.size <= interimMost:
@@ -45,20 +46,20 @@ func (call *call) takeHead(b *block, end bool) Reason {
 			call.interimSize += b.size
 			b.fields = exchange.Fields{}
 		}
-		return ReasonNone
+		return codec.ReasonNone
 	}
-	call.status, call.announced = status, b.length
+	call.status, call.announced = status, b.Length
 	switch {
 	case exchange.Bodyless(call.method, status):
 		call.left = 0
-	case end && b.length > 0:
-		return ReasonContentLength
-	case b.trailer != "":
+	case end && b.Length > 0:
+		return codec.ReasonContentLength
+	case b.Trailer != "":
 		// HTTP/1 sends trailers only behind a body whose length it does not
 		// say.
-		call.left, call.announced = b.length, -1
+		call.left, call.announced = b.Length, -1
 	default:
-		call.left = b.length
+		call.left = b.Length
 	}
 	call.header, b.fields = b.fields, call.header
 	call.headed = true
@@ -66,18 +67,18 @@ func (call *call) takeHead(b *block, end bool) Reason {
 		call.left = -1
 		call.endReceived()
 	}
-	return ReasonNone
+	return codec.ReasonNone
 }
 
 // takeTrailer takes the header section that ends a message. mu is held.
-func (st *stream) takeTrailer(b *block, end bool) Reason {
+func (st *stream) takeTrailer(b *block, end bool) codec.Reason {
 	switch {
-	case !end || b.seen != 0 || b.malformed != ReasonNone || b.tooMuch != ReasonNone:
-		return ReasonTrailer
+	case !end || b.seen != 0 || b.malformed != codec.ReasonNone || b.tooMuch != codec.ReasonNone:
+		return codec.ReasonTrailer
 	case st.left > 0:
-		return ReasonContentLength
+		return codec.ReasonContentLength
 	}
 	st.trailer, b.fields = b.fields, st.trailer
 	st.endReceived()
-	return ReasonNone
+	return codec.ReasonNone
 }

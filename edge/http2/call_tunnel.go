@@ -14,7 +14,7 @@ var errNoConnect = errors.New("endpoint does not enable extended CONNECT")
 
 // mayConnect waits for the endpoint's settings, which say whether it knows
 // extended CONNECT: RFC 8441, section 3.
-func (call *call) mayConnect() *exchange.Error {
+func (call *upstreamRequest) mayConnect() *exchange.Error {
 	call.conn.greetNow()
 	timeout := call.t.options.ConnectTimeout
 	if head := call.x.Timeouts.Head; head > 0 {
@@ -48,7 +48,7 @@ func (call *call) mayConnect() *exchange.Error {
 
 // connects returns the error that has ended the stream or its connection, and
 // reports whether the endpoint has enabled extended CONNECT.
-func (call *call) connects() (err error, enabled bool) {
+func (call *upstreamRequest) connects() (err error, enabled bool) {
 	l := call.l
 	l.mu.Lock()
 	defer l.unlock()
@@ -59,7 +59,7 @@ func (call *call) connects() (err error, enabled bool) {
 }
 
 // switchProtocol makes a tunnel of the stream.
-func (call *call) switchProtocol() {
+func (call *upstreamRequest) switchProtocol() {
 	req, resp := &call.x.Request, &call.x.Response
 	resp.Status, resp.ContentLength, resp.Upgrade = 101, -1, req.Upgrade
 	if key, ok := req.Header.GetName(webSocketKey); ok && exchange.EqualFold(req.Upgrade, websocket) {
@@ -71,7 +71,7 @@ func (call *call) switchProtocol() {
 
 // upTunnel is the endpoint's side of a switched stream.
 type upTunnel struct {
-	call *call
+	call *upstreamRequest
 	rest []byte // of the piece that was pulled last
 }
 

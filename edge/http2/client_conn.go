@@ -9,12 +9,13 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 )
 
-// clientConn is a connection to the endpoint.
-type clientConn struct {
+// upstreamConn is a connection to the endpoint.
+type upstreamConn struct {
 	link
 	t            *Transport
 	since        int64           // the engine's time at which it was opened
@@ -35,8 +36,8 @@ type clientConn struct {
 }
 
 var (
-	_ side      = (*clientConn)(nil)
-	_ sweepable = (*clientConn)(nil)
+	_ side            = (*upstreamConn)(nil)
+	_ codec.Sweepable = (*upstreamConn)(nil)
 )
 
 // connState is how well a connection suits new exchanges, the best first.
@@ -46,11 +47,11 @@ const (
 	connUsable    connState = iota
 	connCrowded             // uploads would have to wait
 	connSilent              // the endpoint's settings have not come: it may limit its connections
-	connSuspected           // it may be lost; see clientConn.suspect
+	connSuspected           // it may be lost; see upstreamConn.suspect
 )
 
 // state returns the connection's state, except for its free slots.
-func (c *clientConn) state() connState {
+func (c *upstreamConn) state() connState {
 	switch {
 	case c.suspected.Load():
 		return connSuspected
@@ -62,9 +63,9 @@ func (c *clientConn) state() connState {
 	return connUsable
 }
 
-// newClientConn starts an HTTP/2 connection on nc, and its reader.
-func newClientConn(t *Transport, nc net.Conn) *clientConn {
-	c := &clientConn{t: t, since: t.eng.now.Load(), greeted: make(chan struct{}), done: make(chan struct{})}
+// newUpstreamConn starts an HTTP/2 connection on nc, and its reader.
+func newUpstreamConn(t *Transport, nc net.Conn) *upstreamConn {
+	c := &upstreamConn{t: t, since: t.eng.Now(), greeted: make(chan struct{}), done: make(chan struct{})}
 	c.init(nc, t.eng, c, &t.link)
 	c.nextID = 1
 	// The endpoint has not said yet how many streams it allows. One is safe.
@@ -77,13 +78,13 @@ func newClientConn(t *Transport, nc net.Conn) *clientConn {
 		http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.startWindow())},
 		http2.Setting{ID: http2.SettingMaxHeaderListSize, Val: uint32(t.options.MaxHeadBytes)},
 	)
-	t.eng.add(c)
+	t.eng.Add(c)
 	go c.run()
 	return c
 }
 
 // run reads until the connection ends.
-func (c *clientConn) run() {
+func (c *upstreamConn) run() {
 	defer close(c.done)
 	err := c.read()
 	c.eng.OnPanic.Each(
@@ -96,13 +97,13 @@ func (c *clientConn) run() {
 		},
 		func() { c.goodbye(err) },
 		c.settingsKnown,
-		func() { c.eng.remove(c) },
+		func() { c.eng.Remove(c) },
 		func() { c.t.forget() },
 	)
 }
 
 // settingsKnown ends the wait for the endpoint's settings.
-func (c *clientConn) settingsKnown() {
+func (c *upstreamConn) settingsKnown() {
 	select {
 	case <-c.greeted:
 	default:
@@ -111,7 +112,7 @@ func (c *clientConn) settingsKnown() {
 }
 
 // leave ends a connection without exchanges.
-func (c *clientConn) leave() {
+func (c *upstreamConn) leave() {
 	c.mu.Lock()
 	defer c.unlock()
 	c.capacity.Store(0)
@@ -120,14 +121,14 @@ func (c *clientConn) leave() {
 
 // greetNow sends the preface and the settings, which otherwise go with the
 // first request.
-func (c *clientConn) greetNow() {
+func (c *upstreamConn) greetNow() {
 	c.mu.Lock()
 	defer c.unlock()
 	c.flushElsewhere()
 }
 
 // batch implements [side].
-func (c *clientConn) batch() {
+func (c *upstreamConn) batch() {
 	if c.settled {
 		c.settingsKnown()
 	}
@@ -139,7 +140,7 @@ func (c *clientConn) batch() {
 // resize applies the limit of the endpoint's settings once they have come. It
 // returns the limit and reports whether it has changed. It also has the queue
 // written.
-func (c *clientConn) resize() (slots int, changed bool) {
+func (c *upstreamConn) resize() (slots int, changed bool) {
 	c.mu.Lock()
 	defer c.unlock()
 	c.flushElsewhere()
@@ -152,7 +153,7 @@ func (c *clientConn) resize() (slots int, changed bool) {
 // assumeLimit applies the default limit if the endpoint's settings have not
 // come within ConnectTimeout. Exchanges that the endpoint then refuses can be
 // sent again.
-func (c *clientConn) assumeLimit(now int64) (slots int, changed bool) {
+func (c *upstreamConn) assumeLimit(now int64) (slots int, changed bool) {
 	c.mu.Lock()
 	defer c.unlock()
 	if c.limitApplied || now-c.since < int64(c.t.options.ConnectTimeout) {
@@ -162,7 +163,7 @@ func (c *clientConn) assumeLimit(now int64) (slots int, changed bool) {
 }
 
 // silent reports whether the endpoint's settings have not come.
-func (c *clientConn) silent() bool {
+func (c *upstreamConn) silent() bool {
 	select {
 	case <-c.greeted:
 		return false
@@ -174,7 +175,7 @@ func (c *clientConn) silent() bool {
 // applyLimit sets capacity to the number of exchanges that the endpoint and
 // MaxStreamsPerConn allow. It reports whether that is new, or the connection was
 // suspected. mu is held.
-func (c *clientConn) applyLimit() (slots int, changed bool) {
+func (c *upstreamConn) applyLimit() (slots int, changed bool) {
 	if c.gone || c.ending || c.err != nil {
 		return 0, false
 	}
@@ -188,14 +189,14 @@ func (c *clientConn) applyLimit() (slots int, changed bool) {
 var errGoneAway = errors.New("endpoint takes no more exchanges on this connection")
 
 // goAway implements [side].
-func (c *clientConn) goAway(last uint32, code http2.ErrCode) {
+func (c *upstreamConn) goAway(last uint32, code http2.ErrCode) {
 	c.refuseAbove(last, code)
 	c.t.retire(c, nil)
 }
 
 // refuseAbove fails the streams above last, which the endpoint has not
 // processed.
-func (c *clientConn) refuseAbove(last uint32, code http2.ErrCode) {
+func (c *upstreamConn) refuseAbove(last uint32, code http2.ErrCode) {
 	c.mu.Lock()
 	defer c.unlock()
 	c.accused = c.accused || code != http2.ErrCodeNo
@@ -210,8 +211,8 @@ func (c *clientConn) refuseAbove(last uint32, code http2.ErrCode) {
 	}
 }
 
-// sweep implements [sweepable].
-func (c *clientConn) sweep(now int64) {
+// sweep implements [codec.Sweepable].
+func (c *upstreamConn) Sweep(now int64) {
 	if !c.sweepLink(now) {
 		return
 	}
@@ -237,7 +238,7 @@ const silences = 4
 // quiet reports whether the connection has had no stream for IdleTimeout, and
 // whether it is lost. After a PING that is not answered within PingTimeout, new
 // exchanges use other connections. It also has the queue written.
-func (c *clientConn) quiet(now int64) (idle, lost bool) {
+func (c *upstreamConn) quiet(now int64) (idle, lost bool) {
 	o := &c.t.options
 	c.mu.Lock()
 	defer c.unlock()
@@ -255,8 +256,8 @@ func (c *clientConn) quiet(now int64) (idle, lost bool) {
 
 // probe sends a PING along with an exchange if the endpoint has been silent for
 // PingInterval. mu is held.
-func (c *clientConn) probe() {
-	if c.eng.now.Load()-c.heard.Load() > int64(c.t.options.PingInterval) {
+func (c *upstreamConn) probe() {
+	if c.eng.Now()-c.heard.Load() > int64(c.t.options.PingInterval) {
 		c.ping()
 	}
 }
@@ -272,8 +273,8 @@ const (
 
 // ping sends a PING unless one is not answered yet. It reports false if there may be
 // none now. mu is held.
-func (c *clientConn) ping() bool {
-	now := c.eng.now.Load()
+func (c *upstreamConn) ping() bool {
+	now := c.eng.Now()
 	switch {
 	case c.pinged != 0:
 		return true
@@ -291,9 +292,9 @@ func (c *clientConn) ping() bool {
 // connection may be lost without a sign: a firewall may have forgotten it. A PING
 // finds out, and new exchanges use other connections until something is received. mu
 // is held.
-func (c *clientConn) suspect(sent int64) {
-	now, heard := c.eng.now.Load(), c.heard.Load()
-	if c.settled && heard >= sent || now-sent <= int64(sweepTick) {
+func (c *upstreamConn) suspect(sent int64) {
+	now, heard := c.eng.Now(), c.heard.Load()
+	if c.settled && heard >= sent || now-sent <= int64(codec.SweepInterval) {
 		return
 	}
 	// If no PING may be sent, the connection is suspected once a PING would have shown
@@ -304,7 +305,7 @@ func (c *clientConn) suspect(sent int64) {
 }
 
 // header implements [side].
-func (c *clientConn) header(id uint32, end bool) *fault {
+func (c *upstreamConn) header(id uint32, end bool) *fault {
 	c.mu.Lock()
 	defer c.unlock()
 	st := c.streams[id]
@@ -315,25 +316,25 @@ func (c *clientConn) header(id uint32, end bool) *fault {
 		if c.closed.find(id) == closedByUs {
 			return c.spendLate(id)
 		}
-		return c.refuse(id, http2.ErrCodeStreamClosed, ReasonStreamClosed)
+		return c.refuse(id, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	}
 	switch {
 	case st.peerEnded || st.reset == closedByPeer:
-		return c.refuse(id, http2.ErrCodeStreamClosed, ReasonStreamClosed)
+		return c.refuse(id, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	case st.err != nil:
 		return nil
 	}
 	c.responded, c.pings = true, 0
-	if now := c.eng.now.Load(); c.t.responded.Load() != now {
+	if now := c.eng.Now(); c.t.responded.Load() != now {
 		c.t.responded.Store(now)
 	}
-	var reason Reason
+	var reason codec.Reason
 	if st.call.headed {
 		reason = st.call.takeTrailer(&c.block, end)
 	} else {
 		reason = st.call.takeHead(&c.block, end)
 	}
-	if reason != ReasonNone {
+	if reason != codec.ReasonNone {
 		return c.refuse(id, http2.ErrCodeProtocol, reason)
 	}
 	wake(st.readable)

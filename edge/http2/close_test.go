@@ -11,13 +11,14 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // TestCloseWhileConnecting: a transport that is closed says so to those who wait.
 // It is nothing that the endpoint has done.
 func TestCloseWhileConnecting(t *testing.T) {
-	transport, _ := newTransport(t, TransportOptions{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	transport, _ := newTransport(t, codec.TransportOptions{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}})
@@ -33,7 +34,7 @@ func TestCloseWhileConnecting(t *testing.T) {
 // TestCloseAsItConnects: the connection for a request with trailers opens just when
 // the transport is closed. The request learns it at once.
 func TestCloseAsItConnects(t *testing.T) {
-	transport, _ := newTransport(t, TransportOptions{ConnectTimeout: time.Hour, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	transport, _ := newTransport(t, codec.TransportOptions{ConnectTimeout: time.Hour, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		<-ctx.Done()
 		nc, _ := newPipe()
 		return nc, nil
@@ -54,14 +55,14 @@ func TestCloseAsItConnects(t *testing.T) {
 // TestCloseWithFrozenEndpoint: an endpoint that reads nothing does not hold up its
 // removal, not even while an edge stops and nothing times out any more.
 func TestCloseWithFrozenEndpoint(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{Engine: NewEngine()})
+	transport, listener := newTransport(t, codec.TransportOptions{Engine: codec.NewEngine()})
 	origins := make(chan *raw, 1)
 	go func() {
 		origin := acceptRaw(t, listener, http2.Setting{ID: http2.SettingInitialWindowSize, Val: maxWindow})
 		origin.check(origin.framer.WriteWindowUpdate(0, maxWindow-defaultWindow))
 		origins <- origin
 	}()
-	defer transport.eng.workers.stop()
+	defer transport.eng.StopWorkers()
 	x := request("POST", &scripted{pieces: slices.Repeat([]string{strings.Repeat("x", maxFrame)}, 4<<10)}, -1)
 	done := make(chan struct{})
 	go func() {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/net/http2"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // cheap is a client that costs nothing: it sends the same request again and
@@ -59,8 +61,8 @@ func (c *cheap) do(t testing.TB) {
 // TestRequestsDoNotAllocate holds the steady state of requests whose fields
 // HPACK's table holds, through a server and through a gateway in front of it.
 func TestRequestsDoNotAllocate(t *testing.T) {
-	origin := newRig(t, Options{Handler: newReuse()})
-	gateway := newProxy(t, &proxy{}, TransportOptions{Address: origin.address})
+	origin := newRig(t, codec.ServerOptions{Handler: newReuse()})
+	gateway := newProxy(t, &proxy{}, codec.TransportOptions{Address: origin.address})
 	for _, c := range []struct {
 		name, address string
 		most          float64
@@ -82,7 +84,7 @@ func TestRequestsDoNotAllocate(t *testing.T) {
 }
 
 func BenchmarkServer(b *testing.B) {
-	client := newCheap(b, newRig(b, Options{Handler: newReuse()}).address)
+	client := newCheap(b, newRig(b, codec.ServerOptions{Handler: newReuse()}).address)
 	b.ReportAllocs()
 	for b.Loop() {
 		client.do(b)
@@ -90,8 +92,8 @@ func BenchmarkServer(b *testing.B) {
 }
 
 func BenchmarkGateway(b *testing.B) {
-	origin := newRig(b, Options{Handler: newReuse()})
-	client := newCheap(b, newProxy(b, &proxy{}, TransportOptions{Address: origin.address}).address)
+	origin := newRig(b, codec.ServerOptions{Handler: newReuse()})
+	client := newCheap(b, newProxy(b, &proxy{}, codec.TransportOptions{Address: origin.address}).address)
 	b.ReportAllocs()
 	for b.Loop() {
 		client.do(b)

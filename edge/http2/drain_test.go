@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,13 +14,14 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 func TestDrainLetsStreamsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHold()
-		r, client := newPipeRig(t, Options{Handler: h})
+		r, client := newPipeRig(t, codec.ServerOptions{Handler: h})
 		client.headers(1, true, get()...)
 		await(t, "the request", func() bool { return h.running.Load() == 1 })
 		drained := make(chan error, 1)
@@ -68,7 +70,7 @@ func TestDrainLetsStreamsEnd(t *testing.T) {
 // the server drains.
 func TestCloseGradually(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, client := newPipeRig(t, Options{Handler: handler{serve: echo}})
+		r, client := newPipeRig(t, codec.ServerOptions{Handler: handler{serve: echo}})
 		r.server.CloseGradually(10 * time.Second)
 		began := time.Now()
 		client.headers(1, true, get()...)
@@ -92,7 +94,7 @@ func TestCloseGradually(t *testing.T) {
 
 func TestDrainCutsWhatIsLeft(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{Handler: h})
+	r := newRig(t, codec.ServerOptions{Handler: h})
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get()...)
 	await(t, "the request", func() bool { return h.running.Load() == 1 })
@@ -116,7 +118,7 @@ func TestDrainCutsWhatIsLeft(t *testing.T) {
 // TestIdleConnectionsDrainWithoutAnAnswer has a client that does not answer
 // the PING between the two GOAWAYs.
 func TestIdleConnectionsDrainWithoutAnAnswer(t *testing.T) {
-	r := newRig(t, Options{Handler: newHold()})
+	r := newRig(t, codec.ServerOptions{Handler: newHold()})
 	client := dialRaw(t, r.address)
 	await(t, "the connection", func() bool { return r.server.Stats().Idle == 1 })
 	r.drained.Do(func() {})
@@ -140,7 +142,7 @@ func TestNothingIsServedAfterTheCut(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	for range 20 {
-		server, err := NewServer(Options{Engine: newStillEngine(t), Handler: newHold()})
+		server, err := NewServer(codec.ServerOptions{Engine: newStillEngine(t), Handler: newHold()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +161,7 @@ func TestNothingIsServedAfterTheCut(t *testing.T) {
 // as any other, and its first request is served.
 func TestConnectionDuringDrain(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{Handler: h, Engine: newStillEngine(t)})
+	r := newRig(t, codec.ServerOptions{Handler: h, Engine: newStillEngine(t)})
 	held := dialRaw(t, r.address)
 	held.headers(1, true, get()...)
 	await(t, "the request", func() bool { return h.running.Load() == 1 })
@@ -187,7 +189,7 @@ func TestConnectionDuringDrain(t *testing.T) {
 // has yet to read, arrives as a whole.
 func TestDrainWaitsForSlowReaders(t *testing.T) {
 	const size = 1 << 20
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, strings.Repeat("x", size)) }}})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, strings.Repeat("x", size)) }}})
 	nc, err := net.Dial("tcp", r.address)
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +231,8 @@ func TestDrainWaitsForSlowReaders(t *testing.T) {
 // TestNoRequestsAfterTheEnd: a connection fails while the reader still has requests
 // that it has received. Nobody could respond to them.
 func TestNoRequestsAfterTheEnd(t *testing.T) {
-	server, err := NewServer(Options{Engine: NewEngine(), Handler: handler{serve: func(*exchange.Exchange) {}}})
+	var requests atomic.Int64
+	server, err := NewServer(codec.ServerOptions{Engine: codec.NewEngine(), Handler: handler{serve: func(*exchange.Exchange) { requests.Add(1) }}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -244,7 +247,7 @@ func TestNoRequestsAfterTheEnd(t *testing.T) {
 		t.Fatal(bad)
 	}
 	c.batch()
-	if stats := server.Stats(); stats.Requests != 0 {
-		t.Errorf("%d requests were given to the handler", stats.Requests)
+	if n := requests.Load(); n != 0 {
+		t.Errorf("%d requests were given to the handler", n)
 	}
 }

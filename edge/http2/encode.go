@@ -3,6 +3,7 @@ package http2
 import (
 	"strconv"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -130,7 +131,7 @@ func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) 
 	list := fields.All()
 	for i := range list {
 		field := &list[i]
-		if endsHere(field.ID) || (!field.Valid && (!isToken(field.Name) || !isText(field.Value))) {
+		if codec.IsHopByHop(field.ID) || (!field.Valid && (!codec.IsToken(field.Name) || !codec.IsFieldValue(field.Value))) {
 			continue
 		}
 		hasDate = hasDate || field.ID == exchange.FieldDate

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/http1"
 )
@@ -21,9 +22,9 @@ import (
 // newHTTP1Server is a server for HTTP/1 clients. It returns its address.
 func newHTTP1Server(t *testing.T, h exchange.Handler) string {
 	t.Helper()
-	engine := http1.NewEngine()
+	engine := codec.NewEngine()
 	ctx, stop := context.WithCancel(context.Background())
-	server, err := http1.NewServer(http1.Options{Handler: h, Engine: engine})
+	server, err := http1.NewServer(codec.ServerOptions{Handler: h, Engine: engine})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,11 +111,11 @@ func (a *asker2) ask(method, path string, size int) {
 func forAskers(t *testing.T, p *proxy, test func(t *testing.T, client asker, endpoint net.Listener)) {
 	for _, protocol := range []string{"HTTP/1", "HTTP/2"} {
 		t.Run(protocol, func(t *testing.T) {
-			transport, listener := newTransport(t, TransportOptions{})
+			transport, listener := newTransport(t, codec.TransportOptions{})
 			p := *p
 			p.transport = transport
 			if protocol == "HTTP/2" {
-				test(t, &asker2{raw: dialRaw(t, newRig(t, Options{Handler: &p}).address), id: ^uint32(0)}, listener)
+				test(t, &asker2{raw: dialRaw(t, newRig(t, codec.ServerOptions{Handler: &p}).address), id: ^uint32(0)}, listener)
 				return
 			}
 			nc, err := net.Dial("tcp", newHTTP1Server(t, &p))
@@ -232,7 +233,7 @@ func TestClientGoneBehindAWholeResponse(t *testing.T) {
 // TestWholeResponseOfABrokenConnection: what has come whole is no failure, whatever
 // happens to the connection before it is pulled.
 func TestWholeResponseOfABrokenConnection(t *testing.T) {
-	transport := newTransportTo(t, TransportOptions{}, func(origin *raw) {
+	transport := newTransportTo(t, codec.TransportOptions{}, func(origin *raw) {
 		origin.await(http2.FrameHeaders)
 		origin.headers(1, false, ":status", "200", "content-length", "5")
 		origin.check(origin.framer.WriteData(1, false, []byte("hello")))

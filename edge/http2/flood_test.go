@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -65,7 +66,7 @@ func goAway(client *raw) event {
 
 func TestRapidReset(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{Handler: h, MaxStreams: 20})
+	r := newRig(t, codec.ServerOptions{Handler: h, MaxStreams: 20})
 	defer close(h.release)
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get()...)
@@ -92,15 +93,15 @@ func TestRapidReset(t *testing.T) {
 		t.Errorf("%d handlers ran at once, 20 streams are allowed", most)
 	}
 	stats := r.server.Stats()
-	if stats.Refused[ReasonResetFlood] != 1 {
-		t.Errorf("counted %v", stats.Refused)
+	if stats.Rejected[codec.ReasonResetFlood] != 1 {
+		t.Errorf("counted %v", stats.Rejected)
 	}
 }
 
 // TestResetsAmongAnswersAreNoFlood is TestRapidReset's twin: a client
 // that cancels some of what it asks for is served on.
 func TestResetsAmongAnswersAreNoFlood(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "x") }}})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "x") }}})
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get()...)
 	block := client.encode(get()...)
@@ -122,7 +123,7 @@ func TestResetsAmongAnswersAreNoFlood(t *testing.T) {
 // connection, which serves all the others.
 func TestGatewaysMayReset(t *testing.T) {
 	for _, gateway := range []bool{true, false} {
-		r := newRig(t, Options{Gateway: gateway, Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "x") }}})
+		r := newRig(t, codec.ServerOptions{Gateway: gateway, Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "x") }}})
 		client := dialRaw(t, r.address)
 		client.headers(1, true, get()...)
 		block := client.encode(get()...)
@@ -134,7 +135,7 @@ func TestGatewaysMayReset(t *testing.T) {
 			}
 		}
 		if !gateway {
-			await(t, "the flood to be seen", func() bool { return r.server.Stats().Refused[ReasonResetFlood] == 1 })
+			await(t, "the flood to be seen", func() bool { return r.server.Stats().Rejected[codec.ReasonResetFlood] == 1 })
 			continue
 		}
 		id := uint32(6*budgetResets + 1)
@@ -161,7 +162,7 @@ func TestFloodsEndTheConnection(t *testing.T) {
 	}{{"settings", settings}, {"window", window}, {"ping", ping}, {"priority", priority}, {"empty data", data}, {"reset", reset}, {"unknown", unknown}} {
 		t.Run(c.name, func(t *testing.T) {
 			h := newHold()
-			r := newRig(t, Options{Handler: h})
+			r := newRig(t, codec.ServerOptions{Handler: h})
 			defer close(h.release)
 			client := dialRaw(t, r.address)
 			client.headers(1, false, post()...)
@@ -171,7 +172,7 @@ func TestFloodsEndTheConnection(t *testing.T) {
 				t.Errorf("got %+v, want ENHANCE_YOUR_CALM", e)
 			}
 			sent.Wait()
-			await(t, "the flood's count", func() bool { return r.server.Stats().Refused[ReasonControlFlood] == 1 })
+			await(t, "the flood's count", func() bool { return r.server.Stats().Rejected[codec.ReasonControlFlood] == 1 })
 		})
 	}
 }
@@ -180,7 +181,7 @@ func TestFloodsEndTheConnection(t *testing.T) {
 // reads none.
 func TestUnreadAnswersAreBounded(t *testing.T) {
 	engine := runEngine(t)
-	server, err := NewServer(Options{Handler: newHold(), Engine: engine})
+	server, err := NewServer(codec.ServerOptions{Handler: newHold(), Engine: engine})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,8 +193,8 @@ func TestUnreadAnswersAreBounded(t *testing.T) {
 	client.check(err)
 	pour(t, client, appendPing(nil, 0, [8]byte{1}), 10*controlLimit)
 	serving.Wait()
-	refused := server.Stats().Refused
-	if refused[ReasonQueue]+refused[ReasonControlFlood] != 1 {
+	refused := server.Stats().Rejected
+	if refused[codec.ReasonQueue]+refused[codec.ReasonControlFlood] != 1 {
 		t.Errorf("counted %v", refused)
 	}
 }
@@ -208,7 +209,7 @@ func TestContinuationFlood(t *testing.T) {
 		{"large", bytes.Repeat([]byte{0x82}, 8<<10)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t, Options{Handler: newHold()})
+			r := newRig(t, codec.ServerOptions{Handler: newHold()})
 			client := dialRaw(t, r.address)
 			client.check(client.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82}}))
 			frame := append(appendFrameHeader(nil, len(c.part), http2.FrameContinuation, 0, 1), c.part...)
@@ -218,7 +219,7 @@ func TestContinuationFlood(t *testing.T) {
 				t.Errorf("got %+v, want ENHANCE_YOUR_CALM", e)
 			}
 			sent.Wait()
-			await(t, "the flood's count", func() bool { return r.server.Stats().Refused[ReasonHeaderFlood] == 1 })
+			await(t, "the flood's count", func() bool { return r.server.Stats().Rejected[codec.ReasonHeaderFlood] == 1 })
 		})
 	}
 }
@@ -227,7 +228,7 @@ func TestContinuationFlood(t *testing.T) {
 // however many frames that takes, and a larger one costs its sender the request
 // alone.
 func TestLargestHeadIsNoFlood(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 204, "") }}, MaxHeadBytes: 1 << 20})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 204, "") }}, MaxHeadBytes: 1 << 20})
 	client := dialRaw(t, r.address)
 	for n, c := range []struct {
 		size   int
@@ -246,7 +247,7 @@ func TestLargestHeadIsNoFlood(t *testing.T) {
 // TestHeaderBomb names one large entry of the table again and again: few
 // bytes that stand for many.
 func TestHeaderBomb(t *testing.T) {
-	r := newRig(t, Options{Handler: newHold()})
+	r := newRig(t, codec.ServerOptions{Handler: newHold()})
 	client := dialRaw(t, r.address)
 	block := client.encode(get("a", string(bytes.Repeat([]byte("b"), 3900)))...)
 	indexed := byte(0x80 | 62)
@@ -267,7 +268,7 @@ func TestHeaderBomb(t *testing.T) {
 // TestHugeString announces a field that no limit allows: it cannot be skipped,
 // because the table's state would be lost.
 func TestHugeString(t *testing.T) {
-	r := newRig(t, Options{Handler: newHold()})
+	r := newRig(t, codec.ServerOptions{Handler: newHold()})
 	client := dialRaw(t, r.address)
 	block := hpack.AppendHuffmanString(nil, "a")
 	block = append([]byte{0, 0x80 | byte(len(block))}, block...)
@@ -282,7 +283,7 @@ func TestHugeString(t *testing.T) {
 
 func TestTooManyStreamsAreRefused(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{Handler: h, MaxStreams: 3})
+	r := newRig(t, codec.ServerOptions{Handler: h, MaxStreams: 3})
 	client := dialRaw(t, r.address)
 	for id := uint32(1); id < 9; id += 2 {
 		client.headers(id, true, get()...)
@@ -303,7 +304,7 @@ func TestTooManyStreamsAreRefused(t *testing.T) {
 // TestSubscriptionsAreNoFlood: a client that resets streams whose answers have
 // begun, as one does that watches something for a while, may do so for ever.
 func TestSubscriptionsAreNoFlood(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, -1, &watch{x: x}
 	}}})
 	client := dialRaw(t, r.address)

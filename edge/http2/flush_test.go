@@ -12,13 +12,14 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // TestLastPieceIsNotHeldBack has an endpoint that sends all announced bytes long
 // before it ends the stream. The client gets them at once, not with the end.
 func TestLastPieceIsNotHeldBack(t *testing.T) {
-	still := NewEngine() // nobody runs it: a sweep would write what is queued
+	still := codec.NewEngine() // nobody runs it: a sweep would write what is queued
 	t.Cleanup(func() {
 		ctx, stop := context.WithCancel(context.Background())
 		stop()
@@ -34,12 +35,12 @@ func TestLastPieceIsNotHeldBack(t *testing.T) {
 		case <-r.Context().Done():
 		}
 	}))
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), ConnectTimeout: 5 * time.Second})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), ConnectTimeout: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = transport.Close() })
-	client := dialRaw(t, newRig(t, Options{Handler: &proxy{transport: transport}, Engine: still}).address)
+	client := dialRaw(t, newRig(t, codec.ServerOptions{Handler: &proxy{transport: transport}, Engine: still}).address)
 	client.headers(1, true, get()...)
 	if e := client.await(http2.FrameData); e.data != "hello" || e.end {
 		t.Errorf("got %+v", e)
@@ -80,7 +81,7 @@ func (w *writes) Write(p []byte) (int, error) {
 // head, whoever the body belongs to.
 func TestPieceGoesWithTheHead(t *testing.T) {
 	end := make(chan struct{})
-	server, err := NewServer(Options{Engine: newStillEngine(t), Handler: handler{serve: func(x *exchange.Exchange) {
+	server, err := NewServer(codec.ServerOptions{Engine: newStillEngine(t), Handler: handler{serve: func(x *exchange.Exchange) {
 		l := x.Interim.(*serverStream).l
 		await(t, "the write of the settings", func() bool { // the head would have to wait for it
 			l.mu.Lock()

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"golang.org/x/net/http2"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 const (
@@ -101,7 +103,7 @@ func appendSettings(out []byte, settings ...http2.Setting) []byte {
 // is counted.
 type fault struct {
 	code   http2.ErrCode
-	reason Reason
+	reason codec.Reason
 }
 
 // Error says what was wrong.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -78,9 +79,9 @@ func FuzzServer(f *testing.F) {
 	f.Add(appendHeaderBlock(nil, r.encode(connect("websocket")...), 3, false, maxFrame))
 	f.Add(appendWindowUpdate(append([]byte(nil), good...), 0, 0)) // a fault before the handler has begun
 	f.Add(appendSettings(nil, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}))
-	engine := NewEngine()
-	server, err := NewServer(Options{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
-		if x.Request.Method == http.MethodConnect || x.Request.Path == "" || !validAuthority(x.Request.Authority) {
+	engine := codec.NewEngine()
+	server, err := NewServer(codec.ServerOptions{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
+		if x.Request.Method == http.MethodConnect || x.Request.Path == "" || !codec.ValidAuthority(x.Request.Authority) {
 			panic("a request that must not reach a handler")
 		}
 		echo(x)
@@ -88,14 +89,14 @@ func FuzzServer(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Cleanup(engine.workers.stop)
+	f.Cleanup(engine.StopWorkers)
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		script := append(appendSettings([]byte(http2.ClientPreface)), frames...)
 		nc := &scriptedConn{in: bytes.NewReader(script)}
 		c := newServerConn(server, nc, exchange.Conn{})
-		engine.add(c)
+		engine.Add(c)
 		c.serve()
-		engine.remove(c)
+		engine.Remove(c)
 		if len(c.streams) != 0 || c.active != 0 || c.working != 0 || len(c.blocked) != 0 {
 			t.Errorf("%d streams, %d active, %d working, %d blocked are left", len(c.streams), c.active, c.working, len(c.blocked))
 		}
@@ -121,11 +122,11 @@ func FuzzTransport(f *testing.F) {
 	f.Add(appendReset(nil, 1, http2.ErrCodeRefusedStream))
 	f.Add(appendWindowUpdate(nil, 1, maxWindow))
 	f.Add(appendHeaderBlock(nil, r.encode(":status", "204", "content-length", "1"), 1, false, maxFrame))
-	engine := NewEngine()
-	f.Cleanup(engine.workers.stop)
+	engine := codec.NewEngine()
+	f.Cleanup(engine.StopWorkers)
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		script := append(appendSettings(nil, http2.Setting{ID: http2.SettingEnableConnectProtocol, Val: 1}), frames...)
-		transport, err := NewTransport(TransportOptions{Engine: engine, Address: "a.test:80", Dial: func(context.Context, string, string) (net.Conn, error) {
+		transport, err := NewTransport(codec.TransportOptions{Engine: engine, Address: "a.test:80", Dial: func(context.Context, string, string) (net.Conn, error) {
 			return &scriptedConn{in: bytes.NewReader(script)}, nil
 		}})
 		if err != nil {

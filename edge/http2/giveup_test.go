@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -16,7 +17,7 @@ import (
 // arrive late, all at once. The connection goes on for the others.
 func TestGivenUpRequestsCostNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		given := make(chan struct{}, 1)
@@ -66,7 +67,7 @@ func TestGivenUpRequestsCostNobodyElse(t *testing.T) {
 func TestEndpointThatStopsReading(t *testing.T) {
 	for _, leaves := range []bool{false, true} {
 		engine := newStillEngine(t)
-		transport, listener := newTransport(t, TransportOptions{Engine: engine, WriteTimeout: time.Hour})
+		transport, listener := newTransport(t, codec.TransportOptions{Engine: engine, WriteTimeout: time.Hour})
 		full := make(chan struct{})
 		var serving sync.WaitGroup
 		serving.Go(func() {

@@ -19,6 +19,8 @@ import (
 	pb "google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // grpcOrigin is a gRPC service of every kind of call.
@@ -104,7 +106,7 @@ func newGRPC(t *testing.T) (pb.TestServiceClient, *grpcOrigin) {
 		server.Stop()
 		serving.Wait()
 	})
-	r := newProxy(t, &proxy{}, TransportOptions{Address: listener.Addr().String()})
+	r := newProxy(t, &proxy{}, codec.TransportOptions{Address: listener.Addr().String()})
 	client, err := grpc.NewClient(r.address, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(largest)))
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -43,7 +44,7 @@ func uploading(body exchange.Body) *exchange.Exchange {
 func TestHeldBodies(t *testing.T) {
 	engine := runEngine(t)
 	began := make(chan struct{})
-	server := newRig(t, Options{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
+	server := newRig(t, codec.ServerOptions{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
 		switch x.Request.Path {
 		case "/refuses":
 			x.Response.Status = 503
@@ -55,7 +56,7 @@ func TestHeldBodies(t *testing.T) {
 		}
 	}}})
 	for _, hold := range []bool{true, false} {
-		transport, err := NewTransport(TransportOptions{Address: server.address, Engine: engine, HoldBodies: hold, ConnectTimeout: time.Minute})
+		transport, err := NewTransport(codec.TransportOptions{Address: server.address, Engine: engine, HoldBodies: hold, ConnectTimeout: time.Minute})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +85,7 @@ func TestHeldBodies(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	transport, err := NewTransport(TransportOptions{Address: server.address, Engine: engine, HoldBodies: true, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: server.address, Engine: engine, HoldBodies: true, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +114,7 @@ func TestHeldBodiesAgainstAnotherServer(t *testing.T) {
 		body, err := io.ReadAll(r.Body)
 		_, _ = fmt.Fprintf(w, "%d %v", len(body), err)
 	}))
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: engine, HoldBodies: true, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: engine, HoldBodies: true, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,23 +15,24 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/http1"
 )
 
 // newMixed is a gateway from HTTP/2 to an HTTP/1 endpoint.
 func newMixed(t *testing.T, address string) *rig {
 	t.Helper()
-	engine := http1.NewEngine()
+	engine := codec.NewEngine()
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = engine.Run(ctx) })
 	t.Cleanup(func() { stop(); running.Wait() })
-	transport, err := http1.NewTransport(http1.TransportOptions{Address: address, Engine: engine, ConnectTimeout: 5 * time.Second})
+	transport, err := http1.NewTransport(codec.TransportOptions{Address: address, Engine: engine, ConnectTimeout: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = transport.Close() })
-	return newRig(t, Options{Handler: &proxy{transport: transport}})
+	return newRig(t, codec.ServerOptions{Handler: &proxy{transport: transport}})
 }
 
 func TestHTTP1Endpoint(t *testing.T) {

@@ -5,12 +5,14 @@ package http2
 import (
 	"runtime"
 	"testing"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // TestQuietConnectionsHoldLittle has connections that were used once and are
 // quiet since.
 func TestQuietConnectionsHoldLittle(t *testing.T) {
-	r := newRig(t, Options{Handler: newReuse()})
+	r := newRig(t, codec.ServerOptions{Handler: newReuse()})
 	const n = 300
 	clients := make([]*raw, 0, n)
 	for range n {
@@ -21,7 +23,7 @@ func TestQuietConnectionsHoldLittle(t *testing.T) {
 		clients = append(clients, client)
 	}
 	await(t, "the buffers' return", func() bool {
-		for _, c := range r.server.all() {
+		for _, c := range r.server.Conns() {
 			if c.holds.Load() {
 				return false
 			}
@@ -39,7 +41,7 @@ func TestQuietConnectionsHoldLittle(t *testing.T) {
 	for _, client := range clients {
 		_ = client.nc.Close()
 	}
-	await(t, "the connections' end", func() bool { return len(r.server.all()) == 0 })
+	await(t, "the connections' end", func() bool { return len(r.server.Conns()) == 0 })
 	without := used()
 	if each := (int64(with) - int64(without)) / n; each > 12<<10 {
 		t.Errorf("a quiet connection holds %d bytes", each)
@@ -48,7 +50,7 @@ func TestQuietConnectionsHoldLittle(t *testing.T) {
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get("a", "b")...)
 	client.response(1)
-	await(t, "the buffer's return", func() bool { return !r.server.all()[0].holds.Load() })
+	await(t, "the buffer's return", func() bool { return !r.server.Conns()[0].holds.Load() })
 	client.headers(3, true, get("a", "b")...) // by the table's index
 	if got := client.response(3); got.status != "200" {
 		t.Errorf("got %+v", got)

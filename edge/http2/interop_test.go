@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // handleInterop is an origin that shows what it got.
@@ -39,7 +41,7 @@ func handleInterop(w http.ResponseWriter, r *http.Request) {
 
 func TestBodiesAndTrailersPassThroughBothSides(t *testing.T) {
 	origin := newOrigin(t, http.HandlerFunc(handleInterop))
-	r := newProxy(t, &proxy{}, TransportOptions{Address: origin})
+	r := newProxy(t, &proxy{}, codec.TransportOptions{Address: origin})
 	client := newClient(t)
 	for _, size := range []int{0, 1, 1000, 16 << 10, 100_000, 3 << 20} {
 		for _, length := range []bool{true, false} {
@@ -71,7 +73,7 @@ func TestBodiesAndTrailersPassThroughBothSides(t *testing.T) {
 
 func TestManyRequestsAtOnce(t *testing.T) {
 	origin := newOrigin(t, http.HandlerFunc(handleInterop))
-	r := newProxy(t, &proxy{}, TransportOptions{Address: origin, MaxStreamsPerConn: 40})
+	r := newProxy(t, &proxy{}, codec.TransportOptions{Address: origin, MaxStreamsPerConn: 40})
 	client := newClient(t)
 	var all sync.WaitGroup
 	for n := range 300 {
@@ -94,7 +96,7 @@ func TestManyRequestsAtOnce(t *testing.T) {
 
 func TestLargeBodiesInBoundedMemory(t *testing.T) {
 	origin := newOrigin(t, http.HandlerFunc(handleInterop))
-	r := newProxy(t, &proxy{}, TransportOptions{Address: origin})
+	r := newProxy(t, &proxy{}, codec.TransportOptions{Address: origin})
 	const size = 256 << 20
 	sum := sha256.New()
 	request, err := http.NewRequest(http.MethodPost, "http://"+r.address+"/echo", io.TeeReader(io.LimitReader(pattern{}, size), sum))

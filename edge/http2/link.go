@@ -12,8 +12,17 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
+)
+
+const (
+	// heldMost is how many received bytes all connections together may buffer before new
+	// connections start with shortWindow. Above twice as many, clients on older connections
+	// get the same limit: see link.holdsTooMuch.
+	heldMost    = 256 << 20
+	shortWindow = 16 << 10
 )
 
 // errEnded: the connection was ended in an orderly way.
@@ -34,7 +43,7 @@ type side interface {
 // linkOptions are what both ends of a connection are configured by.
 type linkOptions struct {
 	client       bool
-	counts       *[reasonCount]atomic.Int64
+	counts       *codec.Rejections
 	headerBytes  int
 	fields       int
 	streams      int // that may be open at once
@@ -48,17 +57,17 @@ type linkOptions struct {
 // link is one HTTP/2 connection. One goroutine reads. Writers append to a
 // queue, and one goroutine at a time writes what all of them have queued.
 type link struct {
-	nc    net.Conn
-	eng   *Engine
-	side  side
-	opts  *linkOptions
-	index int // the engine's
+	codec.SweepEntry
+	nc   net.Conn
+	eng  *codec.Engine
+	side side
+	opts *linkOptions
 	// window is the largest flow-control window of a stream, in bytes.
 	window int64
 
 	// The reader's own.
-	in      *buffer // nil while the connection is quiet
-	one     [1]byte // read buffer of a quiet connection
+	in      *codec.Buffer // nil while the connection is quiet
+	one     [1]byte       // read buffer of a quiet connection
 	dec     *hpack.Decoder
 	block   block
 	partial partialHeader
@@ -72,20 +81,20 @@ type link struct {
 	holds                 atomic.Bool  // the reader has a buffer
 
 	mu          sync.Mutex
-	out         []byte     // mu; what is to be written
-	outHome     *buffer    // mu; the pooled buffer of out, unless out had to grow
-	queued      int64      // mu; bytes ever appended to out
-	taken       int64      // mu; of queued, the bytes whose write has begun
-	control     int        // mu; frames in out that the reader has queued
-	flushing    bool       // mu; a goroutine writes the queue, or is about to
-	flusher     flusher    // the job that writes the queue on a worker
-	flushed     *sync.Cond // mu; flushing has become false
-	broken      bool       // mu; nothing can be written any more
-	err         error      // mu; why the connection is over
-	errReported bool       // mu; an exchange has returned err
-	wasIdle     bool       // mu; it has been without streams after it had some
-	responded   bool       // mu; a response has come since it was last without streams
-	closedIdle  bool       // mu; it ended after an idle time, before another response came
+	out         []byte        // mu; what is to be written
+	outHome     *codec.Buffer // mu; the pooled buffer of out, unless out had to grow
+	queued      int64         // mu; bytes ever appended to out
+	taken       int64         // mu; of queued, the bytes whose write has begun
+	control     int           // mu; frames in out that the reader has queued
+	flushing    bool          // mu; a goroutine writes the queue, or is about to
+	flusher     flusher       // the job that writes the queue on a worker
+	flushed     *sync.Cond    // mu; flushing has become false
+	broken      bool          // mu; nothing can be written any more
+	err         error         // mu; why the connection is over
+	errReported bool          // mu; an exchange has returned err
+	wasIdle     bool          // mu; it has been without streams after it had some
+	responded   bool          // mu; a response has come since it was last without streams
+	closedIdle  bool          // mu; it ended after an idle time, before another response came
 
 	streams    map[uint32]*stream // mu
 	active     int                // mu; of them, those that count against opts.streams
@@ -143,9 +152,9 @@ func (l *link) connWindow() int64 {
 	return min(int64(l.opts.streams+1)*l.window, maxWindow)
 }
 
-func (l *link) init(nc net.Conn, eng *Engine, side side, opts *linkOptions) {
+func (l *link) init(nc net.Conn, eng *codec.Engine, side side, opts *linkOptions) {
 	l.nc, l.eng, l.side, l.opts = nc, eng, side, opts
-	if l.window = int64(opts.window); eng.held.Load() > heldMost {
+	if l.window = int64(opts.window); eng.Buffered.Load() > heldMost {
 		l.window = shortWindow
 	}
 	socket.LimitUnsent(nc)
@@ -161,7 +170,7 @@ func (l *link) init(nc net.Conn, eng *Engine, side side, opts *linkOptions) {
 	l.share.widest = defaultWindow
 	l.peer = peerSettings{window: defaultWindow, streams: 100, table: tableSize}
 	l.budget.tokens = budgetMost
-	now := eng.now.Load()
+	now := eng.Now()
 	l.heard.Store(now)
 	l.quietSince = now
 }
@@ -221,22 +230,22 @@ func (l *link) fill() error {
 		if n == 0 {
 			return nil
 		}
-		l.in = l.eng.getBuffer(bufferIO)
+		l.in = l.eng.GetBuffer(codec.BufferIO)
 		l.holds.Store(true)
-		l.in.b[0], l.in.w = l.one[0], 1
+		l.in.B[0], l.in.W = l.one[0], 1
 		return nil
 	}
 	in := l.in
 	switch {
-	case in.r == in.w:
-		in.r, in.w = 0, 0
-	case len(in.b)-in.r < frameHeaderLen+maxFrame:
-		in.w = copy(in.b, in.b[in.r:in.w])
-		in.r = 0
+	case in.R == in.W:
+		in.R, in.W = 0, 0
+	case len(in.B)-in.R < frameHeaderLen+maxFrame:
+		in.W = copy(in.B, in.B[in.R:in.W])
+		in.R = 0
 	}
-	n, err := l.readInto(in.b[in.w:])
+	n, err := l.readInto(in.B[in.W:])
 	if n > 0 {
-		in.w += n // else the buffer may be another's by now
+		in.W += n // else the buffer may be another's by now
 	}
 	return err
 }
@@ -246,7 +255,7 @@ func (l *link) fill() error {
 func (l *link) readInto(p []byte) (int, error) {
 	n, err := l.nc.Read(p)
 	if n > 0 {
-		l.heard.Store(l.eng.now.Load())
+		l.heard.Store(l.eng.Now())
 		return n, nil
 	}
 	if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -262,9 +271,9 @@ func (l *link) readInto(p []byte) (int, error) {
 	}
 	if l.shrink {
 		l.shrink = false
-		if l.in != nil && l.in.r == l.in.w && !l.partial.active {
+		if l.in != nil && l.in.R == l.in.W && !l.partial.active {
 			l.unpin()
-			l.eng.putBuffer(l.in)
+			l.eng.PutBuffer(l.in)
 			l.in = nil
 			l.holds.Store(false)
 		}
@@ -320,9 +329,6 @@ func (l *link) end() {
 	l.wakeReader()
 }
 
-// slot implements [sweepable].
-func (l *link) slot() *int { return &l.index }
-
 // quietFor is how long a connection has no stream before it lets go of its
 // buffer.
 const quietFor = time.Second
@@ -330,14 +336,14 @@ const quietFor = time.Second
 // sweepLink enforces the deadlines that clients and servers share. It reports
 // whether the connection is still usable.
 func (l *link) sweepLink(now int64) bool {
-	if over(l.writeUntil.Load(), now) {
-		l.opts.counts[ReasonWriteTimeout].Add(1)
+	if codec.Expired(l.writeUntil.Load(), now) {
+		l.opts.counts[codec.ReasonWriteTimeout].Add(1)
 		l.kill(fmt.Errorf("write: %w", exchange.ErrTimeout))
 		return false
 	}
-	if over(l.readUntil.Load(), now) {
+	if codec.Expired(l.readUntil.Load(), now) {
 		l.readUntil.Store(0)
-		l.opts.counts[ReasonHeadTimeout].Add(1)
+		l.opts.counts[codec.ReasonHeadTimeout].Add(1)
 		l.kill(fmt.Errorf("read a frame: %w", exchange.ErrTimeout))
 		return false
 	}
@@ -352,7 +358,7 @@ func (l *link) sweepLink(now int64) bool {
 	}
 	for _, st := range l.streams {
 		if moves && st.blocked && l.bodySent-st.waitsFrom <= rounds {
-			st.writeUntil = l.eng.until(st.idle)
+			st.writeUntil = l.eng.After(st.idle)
 		}
 		st.sweep(now)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/socket"
 )
 
@@ -23,13 +24,13 @@ func (l *link) goodbye(err error) {
 			patience = socket.LastRead
 		}
 		if l.in == nil {
-			l.in = l.eng.getBuffer(bufferIO)
+			l.in = l.eng.GetBuffer(codec.BufferIO)
 		}
-		socket.Linger(l.nc, l.in.b, patience)
+		socket.Linger(l.nc, l.in.B, patience)
 	}
 	l.sever()
 	if l.in != nil {
-		l.eng.putBuffer(l.in)
+		l.eng.PutBuffer(l.in)
 		l.in = nil
 	}
 }
@@ -47,7 +48,7 @@ func (l *link) sayLast(err error) bool {
 		err = fmt.Errorf("connection ended: %w", err)
 	}
 	l.fail(lost(err))
-	said := ok && broken.reason != ReasonQueue || errors.Is(err, errEnded)
+	said := ok && broken.reason != codec.ReasonQueue || errors.Is(err, errEnded)
 	if l.opts.client && (l.flushing || socket.Unacknowledged(l.nc) > maxFrame) {
 		said = false // the endpoint does not read, and nobody waits for it
 	}
@@ -58,7 +59,7 @@ func (l *link) sayLast(err error) bool {
 		l.put(appendGoAway(l.room(), 0, http2.ErrCodeNo))
 	}
 	if l.flushing {
-		l.writeUntil.Store(l.eng.until(l.writeTimeout()))
+		l.writeUntil.Store(l.eng.After(l.writeTimeout()))
 	}
 	l.flush()
 	for l.flushing {
@@ -72,7 +73,7 @@ func (l *link) sayLast(err error) bool {
 func (l *link) respondedRecently() bool {
 	l.mu.Lock()
 	defer l.unlock()
-	return l.eng.now.Load()-l.quietSince < int64(socket.LastRead)
+	return l.eng.Now()-l.quietSince < int64(socket.LastRead)
 }
 
 // writeTimeout returns how long a write may take. Once the connection is over, that

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -15,25 +16,25 @@ import (
 const maxContinuations = 32
 
 var (
-	faultFrame     = &fault{http2.ErrCodeProtocol, ReasonFrame}
-	faultFrameSize = &fault{http2.ErrCodeFrameSize, ReasonFrameSize}
-	faultFlow      = &fault{http2.ErrCodeFlowControl, ReasonFlowControl}
-	faultClosed    = &fault{http2.ErrCodeStreamClosed, ReasonStreamClosed}
+	faultFrame     = &fault{http2.ErrCodeProtocol, codec.ReasonFrame}
+	faultFrameSize = &fault{http2.ErrCodeFrameSize, codec.ReasonFrameSize}
+	faultFlow      = &fault{http2.ErrCodeFlowControl, codec.ReasonFlowControl}
+	faultClosed    = &fault{http2.ErrCodeStreamClosed, codec.ReasonStreamClosed}
 )
 
 // readFrames takes frames until the connection ends, and returns why it does.
 func (l *link) readFrames() error {
 	for {
-		for l.in != nil && l.in.w-l.in.r >= frameHeaderLen {
-			h := parseFrameHeader(l.in.b[l.in.r:])
+		for l.in != nil && l.in.W-l.in.R >= frameHeaderLen {
+			h := parseFrameHeader(l.in.B[l.in.R:])
 			if h.length > maxFrame {
 				return faultFrameSize
 			}
-			if l.in.w-l.in.r < frameHeaderLen+h.length {
+			if l.in.W-l.in.R < frameHeaderLen+h.length {
 				break
 			}
-			payload := l.in.b[l.in.r+frameHeaderLen : l.in.r+frameHeaderLen+h.length]
-			l.in.r += frameHeaderLen + h.length
+			payload := l.in.B[l.in.R+frameHeaderLen : l.in.R+frameHeaderLen+h.length]
+			l.in.R += frameHeaderLen + h.length
 			if fault := l.frame(h, payload); fault != nil {
 				return fault
 			}
@@ -51,12 +52,12 @@ func (l *link) limitRead() {
 	switch {
 	case l.partial.active || !l.settled:
 		if l.readUntil.Load() == 0 {
-			l.readUntil.Store(l.eng.until(l.opts.headTimeout))
+			l.readUntil.Store(l.eng.After(l.opts.headTimeout))
 		}
-	case l.in != nil && l.in.r < l.in.w:
+	case l.in != nil && l.in.R < l.in.W:
 		// A frame of 16 KiB may take as long as a piece of a body.
 		if l.readUntil.Load() == 0 {
-			l.readUntil.Store(l.eng.until(l.opts.bodyTimeout))
+			l.readUntil.Store(l.eng.After(l.opts.bodyTimeout))
 		}
 	default:
 		l.readUntil.Store(0)
@@ -72,7 +73,7 @@ func (l *link) frame(h frameHeader, p []byte) *fault {
 		return faultFrame
 	}
 	if !l.settled && (h.kind != http2.FrameSettings || h.flags.Has(http2.FlagSettingsAck)) {
-		return &fault{http2.ErrCodeProtocol, ReasonPreface}
+		return &fault{http2.ErrCodeProtocol, codec.ReasonPreface}
 	}
 	switch h.kind {
 	case http2.FrameData:
@@ -129,7 +130,7 @@ func (l *link) idle(id uint32) bool {
 
 // refuse resets a stream, which need not be open any more, and counts the
 // reason. mu is held.
-func (l *link) refuse(id uint32, code http2.ErrCode, reason Reason) *fault {
+func (l *link) refuse(id uint32, code http2.ErrCode, reason codec.Reason) *fault {
 	l.opts.counts[reason].Add(1)
 	if st := l.streams[id]; st != nil && st.reset != closedByPeer && (!st.ended || !st.peerEnded) {
 		if st.reset == closedLong {
@@ -173,11 +174,11 @@ func (l *link) dataFrame(h frameHeader, p []byte) *fault {
 		if l.closed.find(h.stream) == closedByUs {
 			return l.spend(0)
 		}
-		return l.refuse(h.stream, http2.ErrCodeStreamClosed, ReasonStreamClosed)
+		return l.refuse(h.stream, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	}
 	if st.peerEnded || st.reset == closedByPeer {
 		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeStreamClosed, ReasonStreamClosed)
+		return l.refuse(h.stream, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	}
 	if st.err != nil {
 		l.giveBack(size)
@@ -185,21 +186,21 @@ func (l *link) dataFrame(h frameHeader, p []byte) *fault {
 	}
 	if !st.headed {
 		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeProtocol, ReasonFrame)
+		return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonFrame)
 	}
 	if st.recvWindow -= size; st.recvWindow < 0 && size > 0 {
 		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeFlowControl, ReasonFlowControl)
+		return l.refuse(h.stream, http2.ErrCodeFlowControl, codec.ReasonFlowControl)
 	}
 	if st.left >= 0 {
 		if st.left -= int64(len(data)); st.left < 0 || (end && st.left > 0) {
 			l.giveBack(size)
-			return l.refuse(h.stream, http2.ErrCodeProtocol, ReasonContentLength)
+			return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonContentLength)
 		}
 	}
 	if l.holdsTooMuch() {
 		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeEnhanceYourCalm, ReasonMemory)
+		return l.refuse(h.stream, http2.ErrCodeEnhanceYourCalm, codec.ReasonMemory)
 	}
 	st.store(data)
 	st.giveBack(size - int64(len(data)))
@@ -214,7 +215,7 @@ func (l *link) dataFrame(h frameHeader, p []byte) *fault {
 // same way when memory is short.) mu is held.
 func (l *link) holdsTooMuch() bool {
 	waiting := l.connWindow() - l.recvWindow - l.credit
-	return !l.opts.client && waiting > defaultWindow && l.eng.held.Load() > 2*heldMost
+	return !l.opts.client && waiting > defaultWindow && l.eng.Buffered.Load() > 2*heldMost
 }
 
 // endReceived notes that everything was received. mu is held.
@@ -240,7 +241,7 @@ func (l *link) headersFrame(h frameHeader, p []byte) *fault {
 			return faultFrameSize
 		}
 		if binary.BigEndian.Uint32(p)&maxStreamID == h.stream {
-			l.block.bad(ReasonFrame)
+			l.block.bad(codec.ReasonFrame)
 		}
 		p = p[5:]
 	}
@@ -254,7 +255,7 @@ func (l *link) fragment(h frameHeader, p []byte) *fault {
 	o.bytes += len(p)
 	most := 2 * l.opts.headerBytes
 	if o.frames++; o.frames > maxContinuations+most/maxFrame || o.bytes > most {
-		return &fault{http2.ErrCodeEnhanceYourCalm, ReasonHeaderFlood}
+		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonHeaderFlood}
 	}
 	if _, err := l.dec.Write(p); err != nil {
 		return badBlock(err)
@@ -273,9 +274,9 @@ func (l *link) fragment(h frameHeader, p []byte) *fault {
 
 func badBlock(err error) *fault {
 	if errors.Is(err, hpack.ErrStringLength) {
-		return &fault{http2.ErrCodeEnhanceYourCalm, ReasonHeaderFlood}
+		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonHeaderFlood}
 	}
-	return &fault{http2.ErrCodeCompression, ReasonCompression}
+	return &fault{http2.ErrCodeCompression, codec.ReasonCompression}
 }
 
 func (l *link) priorityFrame(h frameHeader, p []byte) *fault {
@@ -289,9 +290,9 @@ func (l *link) priorityFrame(h frameHeader, p []byte) *fault {
 	}
 	switch {
 	case len(p) != 5:
-		return l.refuse(h.stream, http2.ErrCodeFrameSize, ReasonFrameSize)
+		return l.refuse(h.stream, http2.ErrCodeFrameSize, codec.ReasonFrameSize)
 	case binary.BigEndian.Uint32(p)&maxStreamID == h.stream:
-		return l.refuse(h.stream, http2.ErrCodeProtocol, ReasonFrame)
+		return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonFrame)
 	}
 	return nil
 }
@@ -361,10 +362,10 @@ func (l *link) windowFrame(h frameHeader, p []byte) *fault {
 	case st == nil:
 		return nil
 	case n == 0:
-		return l.refuse(h.stream, http2.ErrCodeProtocol, ReasonFlowControl)
+		return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonFlowControl)
 	}
 	if st.sendWindow += n; st.sendWindow > maxWindow {
-		return l.refuse(h.stream, http2.ErrCodeFlowControl, ReasonFlowControl)
+		return l.refuse(h.stream, http2.ErrCodeFlowControl, codec.ReasonFlowControl)
 	}
 	wake(st.writable)
 	return nil

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 const (
@@ -21,8 +23,8 @@ const (
 // held.
 func (l *link) room() []byte {
 	if l.out == nil {
-		l.outHome = l.eng.getBuffer(bufferIO)
-		l.out = l.outHome.b[:0]
+		l.outHome = l.eng.GetBuffer(codec.BufferIO)
+		l.out = l.outHome.B[:0]
 	}
 	return l.out
 }
@@ -49,7 +51,7 @@ func (l *link) appendHeader(encoded []byte, id uint32, end bool) []byte {
 func (l *link) answer(out []byte) *fault {
 	l.put(out)
 	if l.control++; l.control > controlLimit {
-		return &fault{http2.ErrCodeEnhanceYourCalm, ReasonQueue}
+		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonQueue}
 	}
 	return nil
 }
@@ -77,7 +79,7 @@ func (l *link) flush() {
 	}
 	if len(l.out) > 0 && !l.broken {
 		// Others have queued more meanwhile: a worker writes that.
-		l.eng.workers.do(&l.flusher)
+		l.eng.Go(&l.flusher)
 		return
 	}
 	l.stopFlushing()
@@ -88,16 +90,16 @@ func (l *link) flush() {
 func (l *link) flushElsewhere() {
 	if !l.flushing && len(l.out) > 0 && !l.broken {
 		l.flushing = true
-		l.eng.workers.do(&l.flusher)
+		l.eng.Go(&l.flusher)
 	}
 }
 
 // flusher writes until nothing is queued.
 type flusher struct{ l *link }
 
-var _ job = (*flusher)(nil)
+var _ codec.Job = (*flusher)(nil)
 
-func (f *flusher) run() {
+func (f *flusher) Run() {
 	l := f.l
 	l.mu.Lock()
 	defer l.unlock()
@@ -123,9 +125,9 @@ func (l *link) dropOut() {
 
 // freeOut gives a queue's buffer back; one that had to grow is left to the
 // garbage collector.
-func (l *link) freeOut(out []byte, home *buffer) {
-	if home != nil && cap(out) == len(home.b) {
-		l.eng.putBuffer(home)
+func (l *link) freeOut(out []byte, home *codec.Buffer) {
+	if home != nil && cap(out) == len(home.B) {
+		l.eng.PutBuffer(home)
 	}
 }
 
@@ -146,7 +148,7 @@ func (l *link) write() {
 func (l *link) writeOut(out []byte, timeout time.Duration) error {
 	l.mu.Unlock()
 	defer l.mu.Lock()
-	l.writeUntil.Store(l.eng.until(timeout))
+	l.writeUntil.Store(l.eng.After(timeout))
 	_, err := l.nc.Write(out)
 	l.writeUntil.Store(0)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -79,7 +80,7 @@ func newModel(t *testing.T) *model {
 	var ends sync.WaitGroup
 	var dials atomic.Uint64
 	var err error
-	m.transport, err = NewTransport(TransportOptions{
+	m.transport, err = NewTransport(codec.TransportOptions{
 		Address: "a.test:80", Engine: engine, ConnectTimeout: time.Minute, MaxStreamsPerConn: 20,
 		Dial: func(context.Context, string, string) (net.Conn, error) {
 			ours, theirs := newPipe()
@@ -91,7 +92,7 @@ func newModel(t *testing.T) *model {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.server, err = NewServer(Options{Engine: engine, Handler: &proxy{
+	m.server, err = NewServer(codec.ServerOptions{Engine: engine, Handler: &proxy{
 		transport: m.transport,
 		prepare:   func(x *exchange.Exchange) { x.Timeouts.Head = 30 * time.Second }, // a hang shows as 504
 		failed:    m.failed,

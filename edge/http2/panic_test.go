@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/federation/guard"
 )
@@ -22,7 +23,7 @@ type panicking struct{ scripted }
 func (*panicking) Next() ([]byte, error) { panic("body") }
 
 // recovering is an engine that recovers from panics and counts them.
-func recovering(t *testing.T) (*Engine, *atomic.Int64) {
+func recovering(t *testing.T) (*codec.Engine, *atomic.Int64) {
 	engine, count := runEngine(t), new(atomic.Int64)
 	engine.OnPanic = func(*guard.Panic) { count.Add(1) }
 	return engine, count
@@ -34,7 +35,7 @@ func TestPanicEndsItsRequestAlone(t *testing.T) {
 	engine, count := recovering(t)
 	var served, done atomic.Int64
 	held := make(chan struct{})
-	r := newRig(t, Options{Engine: engine, Handler: handler{
+	r := newRig(t, codec.ServerOptions{Engine: engine, Handler: handler{
 		serve: func(x *exchange.Exchange) {
 			served.Add(1)
 			switch x.Request.Path {
@@ -83,9 +84,9 @@ func TestPanicEndsItsRequestAlone(t *testing.T) {
 func TestPanicOverAConnection(t *testing.T) {
 	engine, count := recovering(t)
 	h := newHold()
-	server := newRig(t, Options{Engine: engine, Handler: h})
+	server := newRig(t, codec.ServerOptions{Engine: engine, Handler: h})
 	defer close(h.release)
-	transport, err := NewTransport(TransportOptions{Address: server.address, Engine: engine, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: server.address, Engine: engine, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,8 +124,8 @@ func TestPanicOverAConnection(t *testing.T) {
 // TestPanicOfAnUpload: a request body that panics ends its request.
 func TestPanicOfAnUpload(t *testing.T) {
 	engine, count := recovering(t)
-	server := newRig(t, Options{Engine: engine, Handler: handler{serve: echo}})
-	transport, err := NewTransport(TransportOptions{Address: server.address, Engine: engine, ConnectTimeout: time.Minute})
+	server := newRig(t, codec.ServerOptions{Engine: engine, Handler: handler{serve: echo}})
+	transport, err := NewTransport(codec.TransportOptions{Address: server.address, Engine: engine, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +153,7 @@ func TestPanicOfAnUpload(t *testing.T) {
 // requests that wait for the connection.
 func TestPanicWhileConnecting(t *testing.T) {
 	engine, count := recovering(t)
-	transport, err := NewTransport(TransportOptions{Address: "a.test:80", Engine: engine, Dial: func(context.Context, string, string) (net.Conn, error) {
+	transport, err := NewTransport(codec.TransportOptions{Address: "a.test:80", Engine: engine, Dial: func(context.Context, string, string) (net.Conn, error) {
 		panic("certificate")
 	}})
 	if err != nil {

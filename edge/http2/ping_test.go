@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	pb "google.golang.org/grpc/interop/grpc_testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/socket"
 	"github.com/grayfed/grayfed/edge/socket/sockettest"
@@ -22,7 +23,7 @@ import (
 // PING meanwhile. The request still gets its response.
 func TestBusyEndpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		options := TransportOptions{PingInterval: 500 * time.Millisecond, PingTimeout: 100 * time.Millisecond}
+		options := codec.TransportOptions{PingInterval: 500 * time.Millisecond, PingTimeout: 100 * time.Millisecond}
 		done := make(chan struct{})
 		finish := sync.OnceFunc(func() { close(done) })
 		defer finish()
@@ -54,7 +55,7 @@ func TestBusyEndpoint(t *testing.T) {
 // on it fails after PingTimeout, so that there is time for another attempt.
 func TestFirewallForgets(t *testing.T) {
 	engine := newStillEngine(t)
-	transport, listener := newTransport(t, TransportOptions{Engine: engine})
+	transport, listener := newTransport(t, codec.TransportOptions{Engine: engine})
 	serving := make(chan *raw, 1)
 	go func() {
 		origin := acceptRaw(t, listener)
@@ -93,7 +94,7 @@ func TestQuietStreams(t *testing.T) {
 	serving.Go(func() { _ = server.Serve(listener) })
 	defer serving.Wait()
 	defer server.Stop()
-	r := newProxy(t, &proxy{}, TransportOptions{Address: listener.Addr().String(), PingInterval: 150 * time.Millisecond})
+	r := newProxy(t, &proxy{}, codec.TransportOptions{Address: listener.Addr().String(), PingInterval: 150 * time.Millisecond})
 	conn, err := grpc.NewClient(r.address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +125,7 @@ func TestQuietStreams(t *testing.T) {
 // two responses. Then its connection is lost without a sign. Requests soon use another.
 func TestLostAfterItsPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{PingInterval: 300 * time.Millisecond, PingTimeout: 100 * time.Millisecond})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{PingInterval: 300 * time.Millisecond, PingTimeout: 100 * time.Millisecond})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		serving.Go(func() {

@@ -15,12 +15,12 @@ type queuedExchange struct {
 	worst             connState     // the worst state of a connection that suits it
 
 	ready   chan struct{}   // closed when conn or failure is set
-	conn    *clientConn     // the transport's mu; it has a slot there
+	conn    *upstreamConn   // the transport's mu; it has a slot there
 	failure *exchange.Error // the transport's mu
 }
 
 // settle ends the wait. The transport's mu is held.
-func (w *queuedExchange) settle(c *clientConn, failure *exchange.Error) {
+func (w *queuedExchange) settle(c *upstreamConn, failure *exchange.Error) {
 	w.conn, w.failure = c, failure
 	close(w.ready)
 }
@@ -40,7 +40,7 @@ func errExhausted() *exchange.Error {
 }
 
 // get reserves a slot on a connection, a new one if need be.
-func (t *Transport) get(x *exchange.Exchange) (*clientConn, *exchange.Error) {
+func (t *Transport) get(x *exchange.Exchange) (*upstreamConn, *exchange.Error) {
 	c, w, failure := t.reserveOrQueue(x)
 	if w == nil {
 		return c, failure
@@ -54,7 +54,7 @@ func (t *Transport) get(x *exchange.Exchange) (*clientConn, *exchange.Error) {
 }
 
 // reserveOrQueue reserves a slot on a connection, or queues x for one.
-func (t *Transport) reserveOrQueue(x *exchange.Exchange) (*clientConn, *queuedExchange, *exchange.Error) {
+func (t *Transport) reserveOrQueue(x *exchange.Exchange) (*upstreamConn, *queuedExchange, *exchange.Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -69,7 +69,7 @@ func (t *Transport) reserveOrQueue(x *exchange.Exchange) (*clientConn, *queuedEx
 		return c, nil, nil
 	}
 	w := &queuedExchange{ready: make(chan struct{}), worst: worst}
-	w.accept, w.handshake = t.dialer.Times(x)
+	w.accept, w.handshake = t.options.ConnectTimeouts(x)
 	t.queue = append(t.queue, w)
 	t.grow()
 	return nil, w, nil
@@ -77,7 +77,7 @@ func (t *Transport) reserveOrQueue(x *exchange.Exchange) (*clientConn, *queuedEx
 
 // wait waits for a slot, for as long as x allows for connecting. It waits
 // longer while an open connection still lacks the endpoint's settings, which
-// clientConn.assumeLimit bounds.
+// upstreamConn.assumeLimit bounds.
 func (t *Transport) wait(w *queuedExchange, x *exchange.Exchange, gone cancelSignal) {
 	for timeout := w.accept + w.handshake; ; timeout = t.options.ConnectTimeout {
 		last := !x.Deadline.IsZero() && time.Until(x.Deadline) <= timeout
@@ -106,7 +106,7 @@ func (t *Transport) someUnsettled() bool {
 
 // stopWaiting ends the wait of x. It returns the connection on which x has a
 // slot, or why there is none.
-func (t *Transport) stopWaiting(w *queuedExchange, x *exchange.Exchange) (*clientConn, *exchange.Error) {
+func (t *Transport) stopWaiting(w *queuedExchange, x *exchange.Exchange) (*upstreamConn, *exchange.Error) {
 	cause := x.Cause()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -192,14 +192,14 @@ func (t *Transport) unsettled() (n int) {
 // refusing reports whether the endpoint allows no exchanges on one of its
 // connections. More connections would not help then. mu is held.
 func (t *Transport) refusing() bool {
-	return slices.ContainsFunc(t.conns, func(c *clientConn) bool { return c.slotsKnown && c.slots == 0 })
+	return slices.ContainsFunc(t.conns, func(c *upstreamConn) bool { return c.slotsKnown && c.slots == 0 })
 }
 
 // ignored reports whether the endpoint has not answered on a connection within
 // ConnectTimeout. It may limit its connections: others would get no answer, either. mu
 // is held.
 func (t *Transport) ignored() bool {
-	return slices.ContainsFunc(t.conns, func(c *clientConn) bool { return c.slotsKnown && c.state() == connSilent })
+	return slices.ContainsFunc(t.conns, func(c *upstreamConn) bool { return c.slotsKnown && c.state() == connSilent })
 }
 
 // connect opens a connection on a goroutine of its own. If the exchange that
@@ -217,9 +217,11 @@ func (t *Transport) dial(w *queuedExchange) {
 	defer t.dials.Done()
 	var nc net.Conn
 	failure := &exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultGateway, Err: exchange.ErrPanicked}
-	t.eng.OnPanic.Do(func() { nc, failure = t.dialer.Dial(t.ctx, max(w.accept, t.options.ConnectTimeout), w.handshake) })
+	t.eng.OnPanic.Do(func() {
+		nc, failure = t.options.Connect(t.ctx, max(w.accept, t.options.ConnectTimeout), w.handshake, "h2")
+	})
 	if failure == nil {
-		c := newClientConn(t, nc)
+		c := newUpstreamConn(t, nc)
 		if !t.connected(c) {
 			c.leave()
 		}
@@ -237,7 +239,7 @@ func (t *Transport) dial(w *queuedExchange) {
 
 // connected puts a new connection into use. It reports false if the transport is
 // closed.
-func (t *Transport) connected(c *clientConn) bool {
+func (t *Transport) connected(c *upstreamConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.connecting--
@@ -298,7 +300,7 @@ func (t *Transport) serveQueue() {
 
 // resized records how many exchanges c may carry, by the endpoint's settings or
 // by default, and serves the queue.
-func (t *Transport) resized(c *clientConn, slots int) {
+func (t *Transport) resized(c *upstreamConn, slots int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.slotsKnown, c.slots = true, slots
@@ -311,8 +313,8 @@ func (t *Transport) resized(c *clientConn, slots int) {
 // slot, or nil. It returns one whose state is worse than worst only if no other can
 // be opened. A new connection on which the endpoint has not answered is used at once
 // if there is none but suspected ones beside it. mu is held.
-func (t *Transport) leastUsed(worst connState) *clientConn {
-	var least *clientConn
+func (t *Transport) leastUsed(worst connState) *upstreamConn {
+	var least *upstreamConn
 	var state connState
 	for _, c := range t.conns {
 		if c.reserved >= int(c.capacity.Load()) {
@@ -329,13 +331,13 @@ func (t *Transport) leastUsed(worst connState) *clientConn {
 }
 
 // reserve takes a slot on a connection. mu is held.
-func (t *Transport) reserve(c *clientConn) {
+func (t *Transport) reserve(c *upstreamConn) {
 	c.reserved++
 	t.flying++
 }
 
 // release gives a slot on a connection back.
-func (t *Transport) release(c *clientConn) {
+func (t *Transport) release(c *upstreamConn) {
 	t.mu.Lock()
 	c.reserved--
 	t.flying--
@@ -349,10 +351,10 @@ func (t *Transport) release(c *clientConn) {
 
 // retire takes a connection out of use; it ends after its last exchange.
 // failure is why it has already ended, or nil.
-func (t *Transport) retire(c *clientConn, failure *exchange.Error) {
+func (t *Transport) retire(c *upstreamConn, failure *exchange.Error) {
 	t.mu.Lock()
 	c.leaving, c.failure = true, failure
-	t.conns = slices.DeleteFunc(t.conns, func(other *clientConn) bool { return other == c })
+	t.conns = slices.DeleteFunc(t.conns, func(other *upstreamConn) bool { return other == c })
 	last := c.reserved == 0
 	t.connectionEnded(c)
 	t.mu.Unlock()
@@ -364,7 +366,7 @@ func (t *Transport) retire(c *clientConn, failure *exchange.Error) {
 // connectionEnded serves the queue after a connection was taken out of use. If
 // that ended before the endpoint's settings came, the queued exchanges fail. mu
 // is held.
-func (t *Transport) connectionEnded(c *clientConn) {
+func (t *Transport) connectionEnded(c *upstreamConn) {
 	if c.failure != nil && !c.slotsKnown {
 		t.fail(c.failure)
 		return
@@ -373,7 +375,7 @@ func (t *Transport) connectionEnded(c *clientConn) {
 }
 
 // retireUnused takes a connection out of use if it has no exchange.
-func (t *Transport) retireUnused(c *clientConn) {
+func (t *Transport) retireUnused(c *upstreamConn) {
 	t.mu.Lock()
 	busy := c.reserved > 0
 	t.mu.Unlock()
@@ -392,5 +394,5 @@ func (t *Transport) forget() {
 // respondedRecently reports whether a response has come in the last minute.
 func (t *Transport) respondedRecently() bool {
 	last := t.responded.Load()
-	return last != 0 && t.eng.now.Load()-last < int64(time.Minute)
+	return last != 0 && t.eng.Now()-last < int64(time.Minute)
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"github.com/grayfed/grayfed/chaos/lab/freeport"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -21,7 +22,7 @@ func TestConnectFailures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	transport, err := NewTransport(TransportOptions{
+	transport, err := NewTransport(codec.TransportOptions{
 		Address: fmt.Sprintf("127.0.0.1:%d", ports[0]), Engine: runEngine(t), ConnectTimeout: time.Minute,
 	})
 	if err != nil {
@@ -41,7 +42,7 @@ func TestConnectFailures(t *testing.T) {
 }
 
 func TestLimitsOfConnections(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{MaxConns: 2, MaxStreamsPerConn: 10})
+	transport, listener := newTransport(t, codec.TransportOptions{MaxConns: 2, MaxStreamsPerConn: 10})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	answer := make(chan struct{})
@@ -91,7 +92,7 @@ func (t *Transport) capacityKnown() bool {
 // answer: the next exchange finds out by PING.
 func TestSilentConnectionIsGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport := newTransportTo(t, TransportOptions{PingInterval: time.Millisecond, PingTimeout: 100 * time.Millisecond}, func(origin *raw) {
+		transport := newTransportTo(t, codec.TransportOptions{PingInterval: time.Millisecond, PingTimeout: 100 * time.Millisecond}, func(origin *raw) {
 			origin.await(http2.FrameHeaders)
 			origin.headers(1, true, ":status", "200")
 			if e := origin.await(http2.FramePing); e.ack || e.closed {
@@ -105,7 +106,7 @@ func TestSilentConnectionIsGivenUp(t *testing.T) {
 			t.Fatal(err)
 		}
 		end(x)
-		pass(t, transport.eng, sweepTick)
+		pass(t, transport.eng, codec.SweepInterval)
 		failure := exchange.AsError(transport.RoundTrip(request("POST", nil, 0)))
 		if failure == nil || !failure.Timeout || failure.Fault != exchange.FaultUpstream || !failure.Wrote || !failure.Reused {
 			t.Errorf("got %v", failure)
@@ -121,7 +122,7 @@ func TestTLSToTheEndpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	roots.AddCert(certificate)
-	origin := newTLSRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, x.Request.Scheme) }}}, config)
+	origin := newTLSRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, x.Request.Scheme) }}}, config)
 	for _, c := range []struct {
 		name   string
 		config *tls.Config
@@ -131,7 +132,7 @@ func TestTLSToTheEndpoint(t *testing.T) {
 		{"unknown authority", &tls.Config{}, false},
 		{"another name", &tls.Config{RootCAs: roots, ServerName: "b.test"}, false},
 	} {
-		transport, err := NewTransport(TransportOptions{Address: origin.address, Engine: origin.engine, TLS: c.config, ConnectTimeout: 5 * time.Second})
+		transport, err := NewTransport(codec.TransportOptions{Address: origin.address, Engine: origin.engine, TLS: c.config, ConnectTimeout: 5 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -69,7 +70,7 @@ func newOrigin(t testing.TB, h http.Handler, change ...func(*http.Server)) strin
 }
 
 // newProxy is a gateway in front of an endpoint.
-func newProxy(t testing.TB, p *proxy, upstream TransportOptions) *rig {
+func newProxy(t testing.TB, p *proxy, upstream codec.TransportOptions) *rig {
 	t.Helper()
 	engine := runEngine(t)
 	upstream.Engine = engine
@@ -82,5 +83,5 @@ func newProxy(t testing.TB, p *proxy, upstream TransportOptions) *rig {
 	}
 	p.transport = transport
 	t.Cleanup(func() { _ = transport.Close() })
-	return newRig(t, Options{Handler: p, Engine: engine})
+	return newRig(t, codec.ServerOptions{Handler: p, Engine: engine})
 }

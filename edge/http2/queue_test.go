@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -47,7 +48,7 @@ func TestBurstOnANewConnection(t *testing.T) {
 		<-all // nobody makes room for others
 		_, _ = io.WriteString(w, "ok")
 	}), func(s *http.Server) { s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: each} })
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), MaxConns: 16, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), MaxConns: 16, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestBurstOnANewConnection(t *testing.T) {
 // TestLeavingConnectionsLeaveRoom: an endpoint that retires each connection after
 // a request, which lasts, is sent more requests than connections are allowed.
 func TestLeavingConnectionsLeaveRoom(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{MaxConns: 2})
+	transport, listener := newTransport(t, codec.TransportOptions{MaxConns: 2})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	defer func() { _ = listener.Close() }()
@@ -91,10 +92,10 @@ func TestLeavingConnectionsLeaveRoom(t *testing.T) {
 // opened gives up, by its deadline or because its client left. Those that wait
 // for the same connection get it.
 func TestImpatientRequestCostsNobodyElse(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "ok") }}})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "ok") }}})
 	for _, leaves := range []bool{false, true} {
 		connect := make(chan struct{})
-		transport, err := NewTransport(TransportOptions{
+		transport, err := NewTransport(codec.TransportOptions{
 			Address: r.address, Engine: r.engine, ConnectTimeout: time.Minute,
 			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 				<-connect
@@ -166,7 +167,7 @@ func TestFailureOfManyCountsOnce(t *testing.T) {
 	}
 	t.Run("connect", func(t *testing.T) {
 		fail := make(chan struct{})
-		transport, _ := newTransport(t, TransportOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
+		transport, _ := newTransport(t, codec.TransportOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
 			<-fail
 			return nil, errors.New("refused")
 		}})
@@ -179,7 +180,7 @@ func TestFailureOfManyCountsOnce(t *testing.T) {
 		count(t, failures)
 	})
 	t.Run("break", func(t *testing.T) {
-		transport, listener := newTransport(t, TransportOptions{})
+		transport, listener := newTransport(t, codec.TransportOptions{})
 		failures := make(chan *exchange.Error, many)
 		for range many {
 			go func() {
@@ -201,7 +202,7 @@ func TestFailureOfManyCountsOnce(t *testing.T) {
 // requests it takes, gets those that wait all the same.
 func TestLateSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{ConnectTimeout: 50 * time.Millisecond})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{ConnectTimeout: 50 * time.Millisecond})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		const many = 20
@@ -235,7 +236,7 @@ func TestOneStreamEach(t *testing.T) {
 	address := newOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "ok")
 	}), func(s *http.Server) { s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 1} })
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +258,7 @@ func TestOneStreamEach(t *testing.T) {
 
 // TestEndpointPauses: an endpoint allows no requests for a moment. Requests wait.
 func TestEndpointPauses(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{ConnectTimeout: time.Minute})
+	transport, listener := newTransport(t, codec.TransportOptions{ConnectTimeout: time.Minute})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	serving.Go(func() {
@@ -288,7 +289,7 @@ func TestEndpointPauses(t *testing.T) {
 // would not help, and are not opened.
 func TestEndpointThatTakesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{ConnectTimeout: 50 * time.Millisecond})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{ConnectTimeout: 50 * time.Millisecond})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		serving.Go(func() {
@@ -317,7 +318,7 @@ func TestEndpointThatTakesNothing(t *testing.T) {
 // TestEndpointThatHangsUp: it accepts and ends each connection before it says
 // anything. All who wait learn it at once, and look elsewhere.
 func TestEndpointThatHangsUp(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{})
+	transport, listener := newTransport(t, codec.TransportOptions{})
 	var serving, asking sync.WaitGroup
 	defer serving.Wait()
 	defer func() { _ = listener.Close() }()

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -41,7 +42,7 @@ func TestReceive(t *testing.T) {
 		{"expected", []string{"content-length", "5", "expect", "100-continue"}, 0, 5, "5 true 5 <nil>"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			r := newRig(t, Options{Handler: handler{serve: receiving}})
+			r := newRig(t, codec.ServerOptions{Handler: handler{serve: receiving}})
 			client := dialRaw(t, r.address)
 			client.headers(1, false, post(test.fields...)...)
 			if test.first > 0 {
@@ -64,9 +65,9 @@ func TestReceive(t *testing.T) {
 // that those of other requests need.
 func TestReceiveWhenMemoryIsShort(t *testing.T) {
 	engine := runEngine(t)
-	engine.held.Add(heldMost + 1)
+	engine.Buffered.Add(heldMost + 1)
 	returned := make(chan struct{})
-	r := newRig(t, Options{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
 		err := x.Request.Body.(exchange.Receiver).Receive()
 		close(returned)
 		body, readErr := readAll(x.Request.Body)
@@ -109,7 +110,7 @@ func TestPaceOfBodies(t *testing.T) {
 			t.Run(test.name+" "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					const length = 15_000
-					r, client := newPipeRig(t, Options{Handler: handler{serve: serve}})
+					r, client := newPipeRig(t, codec.ServerOptions{Handler: handler{serve: serve}})
 					client.headers(1, false, post("content-length", strconv.Itoa(length))...)
 					synctest.Wait()
 					for sent := 0; sent < length && r.server.Stats().Streams > 0; sent += test.bytes {

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -73,7 +74,7 @@ func TestRefusedRequests(t *testing.T) {
 		{"tunnel for another protocol", []string{":method", "CONNECT", ":scheme", "http", ":path", "/", ":authority", "a.test", ":protocol", "h2c"}, false, "501"},
 	}
 	var served atomic.Int64
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		served.Add(1)
 		echo(x)
 	}}})
@@ -102,8 +103,8 @@ func TestRefusedRequests(t *testing.T) {
 			}
 		})
 	}
-	refused := r.server.Stats().Refused
-	for _, reason := range []Reason{ReasonPseudo, ReasonConnect, ReasonTarget, ReasonAuthority, ReasonFieldName, ReasonFieldValue, ReasonConnection, ReasonContentLength, ReasonFieldsTooLarge} {
+	refused := r.server.Stats().Rejected
+	for _, reason := range []codec.Reason{codec.ReasonPseudo, codec.ReasonConnect, codec.ReasonTarget, codec.ReasonAuthority, codec.ReasonFieldName, codec.ReasonFieldValue, codec.ReasonConnection, codec.ReasonContentLength, codec.ReasonFieldsTooLarge} {
 		if refused[reason] == 0 {
 			t.Errorf("nothing was counted as %s", reason)
 		}
@@ -124,7 +125,7 @@ func TestAcceptedRequests(t *testing.T) {
 		{"bare characters", []string{":method", "GET", ":scheme", "http", ":path", "/[a]{b}|^`\"<>ä?ä\\", ":authority", "a.test"}, "/[a]{b}|^`\"<>ä|ä\\|a.test"},
 		{"te trailers", get("te", "trailers"), "/||a.test"},
 	}
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		answer(x, 200, x.Request.Path+"|"+x.Request.Query+"|"+x.Request.Authority)
 	}}})
 	for _, c := range cases {
@@ -143,7 +144,7 @@ func TestBodyLengthDisagrees(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			read := make(chan error, 1)
 			began := make(chan struct{})
-			r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+			r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 				close(began)
 				_, err := readAll(x.Request.Body)
 				read <- err
@@ -162,7 +163,7 @@ func TestBodyLengthDisagrees(t *testing.T) {
 	}
 	t.Run("before it began", func(t *testing.T) {
 		var served atomic.Int64
-		r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { served.Add(1); echo(x) }}})
+		r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { served.Add(1); echo(x) }}})
 		client := dialRaw(t, r.address)
 		var batch strings.Builder
 		direct := http2.NewFramer(&batch, nil)
@@ -183,7 +184,7 @@ func TestBodyLengthDisagrees(t *testing.T) {
 // pass for a field of the gateway's there, goes no further.
 func TestForbiddenTrailers(t *testing.T) {
 	got := make(chan exchange.Fields, 1)
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		echo(x)
 		got <- *x.Request.Body.Trailer()
 	}}})
@@ -203,7 +204,7 @@ func TestForbiddenTrailers(t *testing.T) {
 // TestBodyWithoutHead: an endpoint's DATA that no HEADERS precede ends the
 // request at once.
 func TestBodyWithoutHead(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{})
+	transport, listener := newTransport(t, codec.TransportOptions{})
 	done := make(chan *exchange.Error, 1)
 	go func() {
 		x := request("GET", nil, 0)
@@ -224,7 +225,7 @@ func TestBodyWithoutHead(t *testing.T) {
 
 // TestRefusedHeadHasNoBody: a response to HEAD has no DATA, whatever it says.
 func TestRefusedHeadHasNoBody(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: echo}})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: echo}})
 	client := dialRaw(t, r.address)
 	client.headers(1, true, ":method", "HEAD", ":scheme", "http", ":path", "nowhere", ":authority", "a.test")
 	if got := client.response(1); got.status != "400" || got.body != "" {
@@ -236,7 +237,7 @@ func TestRefusedHeadHasNoBody(t *testing.T) {
 // do not end the connection, however many streams came after it. Their twin, a
 // stream that was never opened, does.
 func TestLateTrailers(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "no") }}})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "no") }}})
 	client := dialRaw(t, r.address)
 	client.headers(1, false, post()...)
 	if e := client.await(http2.FrameRSTStream); e.stream != 1 {

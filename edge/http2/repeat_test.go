@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -67,7 +68,7 @@ func (c *refusedConn) Write(p []byte) (int, error) {
 func TestRepeatedUploadsAreWhole(t *testing.T) {
 	var transport *Transport
 	var conns atomic.Int64
-	transport, listener := newTransport(t, TransportOptions{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+	transport, listener := newTransport(t, codec.TransportOptions{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		nc, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err != nil || conns.Add(1)%2 == 0 {
 			return nc, err
@@ -146,7 +147,7 @@ func takeUploads(t *testing.T, nc net.Conn, refuses bool) {
 // TestWholeBodyIsNotPulled: a small upload that is there completely waits for the
 // endpoint's window. After an answer such as 503 it is still there for another attempt.
 func TestWholeBodyIsNotPulled(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{})
+	transport, listener := newTransport(t, codec.TransportOptions{})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	serving.Go(func() {
@@ -172,7 +173,7 @@ func TestWholeBodyIsNotPulled(t *testing.T) {
 func TestRefusedUpload(t *testing.T) {
 	for _, c := range []struct{ size, window int }{{300_000, defaultWindow}, {8 << 10, 4 << 10}} {
 		text := strings.Repeat("0123456789", c.size)[:c.size]
-		transport, listener := newTransport(t, TransportOptions{})
+		transport, listener := newTransport(t, codec.TransportOptions{})
 		var serving sync.WaitGroup
 		serving.Go(func() {
 			first := acceptRaw(t, listener, http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.window)})

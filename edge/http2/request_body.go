@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -13,7 +14,7 @@ import (
 // goroutine of its own while the response is written already.
 type requestBody struct {
 	ss   *serverStream
-	pace exchange.Pace
+	pace codec.Pace
 
 	mu         sync.Mutex
 	asked      bool // mu; 100 (Continue) was sent or is not to be sent any more
@@ -31,11 +32,11 @@ func (b *requestBody) Next() ([]byte, error) {
 	b.ask()
 	ss := b.ss
 	if idle := ss.exchange.Timeouts.Body; idle > 0 {
-		b.pace = exchange.Pace{Idle: idle}
+		b.pace = codec.Pace{Idle: idle}
 	}
-	began := ss.l.eng.now.Load()
+	began := ss.l.eng.Now()
 	piece, err := ss.pull(b.pace.Left(), 0)
-	b.pace.Received(len(piece), time.Duration(ss.l.eng.now.Load()-began))
+	b.pace.Received(len(piece), time.Duration(ss.l.eng.Now()-began))
 	if errors.Is(err, exchange.ErrTimeout) && b.answered() {
 		// The response has begun: a client that stops sending its request still gets
 		// all of it.
@@ -51,7 +52,7 @@ func (b *requestBody) Next() ([]byte, error) {
 // failed makes an error of the exchange of one of receiving the body.
 func (b *requestBody) failed(err error) *exchange.Error {
 	if errors.Is(err, exchange.ErrTimeout) {
-		b.ss.conn.srv.refused[ReasonBodyTimeout].Add(1)
+		b.ss.conn.srv.Rejected[codec.ReasonBodyTimeout].Add(1)
 	}
 	return b.ss.requestFailed(err)
 }
@@ -69,7 +70,7 @@ func (b *requestBody) Receive() error {
 	}
 	b.ask()
 	for had := int64(0); ; {
-		began := ss.l.eng.now.Load()
+		began := ss.l.eng.Now()
 		has, err := ss.receive(had, b.pace.Left())
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -77,7 +78,7 @@ func (b *requestBody) Receive() error {
 		if err != nil {
 			return b.failed(err)
 		}
-		b.pace.Received(int(has-had), time.Duration(ss.l.eng.now.Load()-began))
+		b.pace.Received(int(has-had), time.Duration(ss.l.eng.Now()-began))
 		had = has
 	}
 }

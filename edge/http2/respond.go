@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -32,7 +33,7 @@ func (ss *serverStream) respond() *exchange.Error {
 	}
 	out, hasDate := appendFields(appendStatus(ss.encoded[:0], resp.Status), &resp.Header)
 	if !hasDate {
-		out = appendNamed(out, indexDate, *ss.conn.eng.date.Load())
+		out = appendNamed(out, indexDate, ss.conn.eng.Date())
 	}
 	switch {
 	case body != nil:
@@ -77,7 +78,7 @@ func (ss *serverStream) sendHead(end, write bool) *exchange.Error {
 		if len(l.out) < outLimit {
 			break
 		}
-		ss.wait(ss.conn.srv.options.WriteTimeout, 0)
+		ss.wait(ss.conn.srv.Options.WriteTimeout, 0)
 	}
 	ss.writeUntil, ss.answered = 0, true
 	ss.queueHeader(ss.encoded, end)
@@ -86,8 +87,6 @@ func (ss *serverStream) sendHead(end, write bool) *exchange.Error {
 	}
 	return nil
 }
-
-var errBodyLength = errors.New("body is not as long as announced")
 
 func brokenBody(err error) *exchange.Error {
 	return &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultUpstream, Wrote: true, Err: err}
@@ -103,7 +102,7 @@ func (ss *serverStream) sendBody(body exchange.Body) *exchange.Error {
 	}
 	if all {
 		if left >= 0 && int64(len(piece)) != left {
-			return brokenBody(errBodyLength)
+			return brokenBody(codec.ErrBodyLength)
 		}
 		return ss.endBody(body, piece)
 	}
@@ -117,7 +116,7 @@ func (ss *serverStream) sendBody(body exchange.Body) *exchange.Error {
 		}
 		if left >= 0 {
 			if left -= int64(len(piece)); left < 0 {
-				return brokenBody(errBodyLength)
+				return brokenBody(codec.ErrBodyLength)
 			}
 		}
 		// What has arrived is written together, with the end if that has come.
@@ -126,14 +125,14 @@ func (ss *serverStream) sendBody(body exchange.Body) *exchange.Error {
 		}
 	}
 	if left > 0 {
-		return brokenBody(errBodyLength)
+		return brokenBody(codec.ErrBodyLength)
 	}
 	return ss.endBody(body, nil)
 }
 
 // sendPiece sends a piece of the body.
 func (ss *serverStream) sendPiece(piece []byte, end, write bool) *exchange.Error {
-	if err := ss.send(piece, end, write, ss.conn.srv.options.WriteTimeout); err != nil {
+	if err := ss.send(piece, end, write, ss.conn.srv.Options.WriteTimeout); err != nil {
 		return ss.respondFailed(err)
 	}
 	ss.exchange.ResponseBytes += int64(len(piece))
@@ -200,21 +199,20 @@ func (ss *serverStream) interim(status int, header *exchange.Fields) error {
 
 // refuseRequest answers a request without a handler: with the status of reason,
 // or with a reset if it has none. mu is held.
-func (c *serverConn) refuseRequest(id uint32, end bool, reason Reason) *fault {
+func (c *serverConn) refuseRequest(id uint32, end bool, reason codec.Reason) *fault {
 	status := reason.Status()
-	if status == 0 {
+	if reason.Resets() {
 		return c.refuse(id, http2.ErrCodeProtocol, reason)
 	}
-	c.srv.refused[reason].Add(1)
+	c.srv.Rejected[reason].Add(1)
 	c.closed.add(id, closedByUs)
-	problem := fmt.Appendf(nil, `{"type":"about:blank","title":%q,"status":%d,"detail":%q}`+"\n",
-		http.StatusText(status), status, reason.Error())
+	problem := reason.Problem()
 	if c.block.method == http.MethodHead {
 		problem = nil
 	}
 	fits := len(problem) > 0 && int64(len(problem)) <= min(c.sendWindow, c.peer.window)
 	block := appendField(appendStatus(nil, status), "content-type", "application/problem+json")
-	block = appendNamed(block, indexDate, *c.eng.date.Load())
+	block = appendNamed(block, indexDate, c.eng.Date())
 	if status == http.StatusMethodNotAllowed {
 		block = appendField(block, "allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
 	}

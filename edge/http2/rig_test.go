@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -65,9 +66,9 @@ func echo(x *exchange.Exchange) {
 }
 
 // runEngine runs an engine for the test.
-func runEngine(t testing.TB) *Engine {
+func runEngine(t testing.TB) *codec.Engine {
 	t.Helper()
-	engine := NewEngine()
+	engine := codec.NewEngine()
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = engine.Run(ctx) })
@@ -79,31 +80,31 @@ func runEngine(t testing.TB) *Engine {
 }
 
 // newStillEngine returns an engine that nobody runs. Its clock stands, except for skip.
-func newStillEngine(t testing.TB) *Engine {
-	engine := NewEngine()
-	t.Cleanup(engine.workers.stop)
+func newStillEngine(t testing.TB) *codec.Engine {
+	engine := codec.NewEngine()
+	t.Cleanup(engine.StopWorkers)
 	return engine
 }
 
 // skip moves the clock of an engine that nobody runs on by d, and by the tick that
 // waits last longer.
-func skip(engine *Engine, d time.Duration) {
-	engine.sweepAll(engine.base.Add(time.Duration(engine.now.Load())+d+sweepTick), nil)
+func skip(engine *codec.Engine, d time.Duration) {
+	engine.Tick(engine.Epoch.Add(time.Duration(engine.Now()) + d + codec.SweepInterval))
 }
 
 // rig is a server.
 type rig struct {
 	t        testing.TB
-	engine   *Engine
+	engine   *codec.Engine
 	server   *Server
 	listener net.Listener
 	address  string
 	drained  sync.Once
 }
 
-func newRig(t testing.TB, options Options) *rig { return newTLSRig(t, options, nil) }
+func newRig(t testing.TB, options codec.ServerOptions) *rig { return newTLSRig(t, options, nil) }
 
-func newTLSRig(t testing.TB, options Options, config *tls.Config) *rig {
+func newTLSRig(t testing.TB, options codec.ServerOptions, config *tls.Config) *rig {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -113,7 +114,7 @@ func newTLSRig(t testing.TB, options Options, config *tls.Config) *rig {
 }
 
 // newPipeRig is a server whose only client is connected in memory.
-func newPipeRig(t testing.TB, options Options) (*rig, *raw) {
+func newPipeRig(t testing.TB, options codec.ServerOptions) (*rig, *raw) {
 	t.Helper()
 	listener := newPipeListener()
 	r := newRigOn(t, listener, options, nil)
@@ -124,7 +125,7 @@ func newPipeRig(t testing.TB, options Options) (*rig, *raw) {
 	return r, greetRaw(t, nc)
 }
 
-func newRigOn(t testing.TB, listener net.Listener, options Options, config *tls.Config) *rig {
+func newRigOn(t testing.TB, listener net.Listener, options codec.ServerOptions, config *tls.Config) *rig {
 	t.Helper()
 	if options.Engine == nil {
 		options.Engine = runEngine(t)
@@ -180,16 +181,16 @@ func await(t testing.TB, what string, ok func() bool) {
 }
 
 // pass waits until d and a tick more have passed on the engine's clock.
-func pass(t testing.TB, engine *Engine, d time.Duration) {
+func pass(t testing.TB, engine *codec.Engine, d time.Duration) {
 	t.Helper()
-	until := engine.now.Load() + int64(d+sweepTick)
-	await(t, d.String(), func() bool { return engine.now.Load() >= until })
+	until := engine.Now() + int64(d+codec.SweepInterval)
+	await(t, d.String(), func() bool { return engine.Now() >= until })
 }
 
 // first waits for the first connection, and until the endpoint's settings have come.
 func (t *Transport) first(tb testing.TB) *link {
 	tb.Helper()
-	var c *clientConn
+	var c *upstreamConn
 	await(tb, "a connection", func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()

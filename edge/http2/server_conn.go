@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -33,13 +34,13 @@ type serverConn struct {
 }
 
 var (
-	_ side      = (*serverConn)(nil)
-	_ sweepable = (*serverConn)(nil)
+	_ side            = (*serverConn)(nil)
+	_ codec.Sweepable = (*serverConn)(nil)
 )
 
 func newServerConn(s *Server, nc net.Conn, info exchange.Conn) *serverConn {
 	c := &serverConn{srv: s, info: info}
-	c.init(nc, s.eng, c, &s.link)
+	c.init(nc, s.Options.Engine, c, &s.link)
 	// The settings come first: a server that is draining queues GOAWAY next.
 	o := c.opts
 	c.greet(
@@ -81,12 +82,12 @@ func (c *serverConn) readPreface() error {
 	c.limitRead()
 	for {
 		if in := c.in; in != nil {
-			n := min(in.w-in.r, len(preface))
-			if string(in.b[in.r:in.r+n]) != preface[:n] {
-				return &fault{http2.ErrCodeProtocol, ReasonPreface}
+			n := min(in.W-in.R, len(preface))
+			if string(in.B[in.R:in.R+n]) != preface[:n] {
+				return &fault{http2.ErrCodeProtocol, codec.ReasonPreface}
 			}
 			if n == len(preface) {
-				in.r += n
+				in.R += n
 				return nil
 			}
 		}
@@ -141,8 +142,7 @@ func (c *serverConn) startReady() {
 			c.working++
 			ss.x = &ss.exchange
 			c.ready[i] = nil
-			c.srv.requests.Add(1)
-			c.eng.workers.do(ss)
+			c.eng.Go(ss)
 		}
 	}
 }
@@ -183,7 +183,7 @@ func (c *serverConn) workerDone() {
 func (c *serverConn) goAway(uint32, http2.ErrCode) {}
 
 // drain begins to end the connection: RFC 9113, section 6.8.
-func (c *serverConn) drain() {
+func (c *serverConn) Drain() {
 	c.mu.Lock()
 	defer c.unlock()
 	c.firstGoAway()
@@ -197,7 +197,7 @@ func (c *serverConn) firstGoAway() {
 		return
 	}
 	c.draining = true
-	c.drainUntil = c.eng.until(drainStep)
+	c.drainUntil = c.eng.After(drainStep)
 	out := appendGoAway(c.room(), maxStreamID, http2.ErrCodeNo)
 	c.put(appendPing(out, 0, pingDrain))
 }
@@ -214,22 +214,22 @@ func (c *serverConn) lastGoAway() {
 }
 
 // cut ends the connection at once, with its streams.
-func (c *serverConn) cut() { c.kill(errDrained) }
+func (c *serverConn) Abort() { c.kill(errDrained) }
 
-// sweep implements [sweepable].
-func (c *serverConn) sweep(now int64) {
+// sweep implements [codec.Sweepable].
+func (c *serverConn) Sweep(now int64) {
 	if !c.sweepLink(now) {
 		return
 	}
 	c.mu.Lock()
 	defer c.unlock()
-	if c.srv.closing.Due(c.info.ID, now) {
+	if c.srv.Closing.Due(c.info.ID, now) {
 		c.firstGoAway()
 	}
-	if over(c.drainUntil, now) {
+	if codec.Expired(c.drainUntil, now) {
 		c.lastGoAway()
 	}
-	if idle := c.srv.options.IdleTimeout; idle > 0 && c.quietSince != 0 && now-c.quietSince > int64(idle) {
+	if idle := c.srv.Options.IdleTimeout; idle > 0 && c.quietSince != 0 && now-c.quietSince > int64(idle) {
 		c.lastGoAway()
 	}
 	c.flushElsewhere()
@@ -265,17 +265,17 @@ func (c *serverConn) header(id uint32, end bool) *fault {
 	c.budget.opened++
 	switch {
 	case c.closing:
-		return c.refuse(id, http2.ErrCodeRefusedStream, ReasonDraining)
+		return c.refuse(id, http2.ErrCodeRefusedStream, codec.ReasonDraining)
 	case c.active >= c.opts.streams || c.working >= 2*c.opts.streams:
 		if bad := c.wasted(); bad != nil {
 			return bad
 		}
-		return c.refuse(id, http2.ErrCodeRefusedStream, ReasonTooManyStreams)
+		return c.refuse(id, http2.ErrCodeRefusedStream, codec.ReasonTooManyStreams)
 	}
 	c.budget.earn(budgetStream)
-	ss := c.eng.streams.Get().(*serverStream)
+	ss := c.srv.streams.Get().(*serverStream)
 	ss.begin(&c.link)
-	if reason := ss.take(c, end); reason != ReasonNone {
+	if reason := ss.take(c, end); reason != codec.ReasonNone {
 		ss.recycle()
 		return c.refuseRequest(id, end, reason)
 	}
@@ -294,7 +294,7 @@ func (c *serverConn) trailers(st *stream, end bool) *fault {
 		return faultClosed
 	}
 	if st.err == nil { // else frames for it are ignored
-		if reason := st.takeTrailer(&c.block, end); reason != ReasonNone {
+		if reason := st.takeTrailer(&c.block, end); reason != codec.ReasonNone {
 			return c.refuse(st.id, http2.ErrCodeProtocol, reason)
 		}
 		st.trailer.KeepTrailers()

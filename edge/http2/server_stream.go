@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -19,7 +20,7 @@ type serverStream struct {
 	encoded  []byte // scratch of header sections
 }
 
-var _ job = (*serverStream)(nil)
+var _ codec.Job = (*serverStream)(nil)
 
 func newServerStream() *serverStream {
 	ss := new(serverStream)
@@ -29,34 +30,34 @@ func newServerStream() *serverStream {
 
 // take builds the request from the connection's header section, or returns what
 // is wrong with that.
-func (ss *serverStream) take(c *serverConn, end bool) Reason {
+func (ss *serverStream) take(c *serverConn, end bool) codec.Reason {
 	ss.conn = c
 	b := &c.block
 	switch {
-	case b.malformed != ReasonNone:
+	case b.malformed != codec.ReasonNone:
 		return b.malformed
-	case b.tooMuch != ReasonNone:
+	case b.tooMuch != codec.ReasonNone:
 		return b.tooMuch
 	}
 	req := &ss.exchange.Request
-	if reason := takeTarget(b, req, c.srv.options.MaxTargetBytes); reason != ReasonNone {
+	if reason := takeTarget(b, req, c.srv.Options.MaxTargetBytes); reason != codec.ReasonNone {
 		return reason
 	}
 	switch {
-	case b.badExpect:
-		return ReasonExpect
-	case end && b.length > 0, req.Upgrade != "" && b.length >= 0:
-		return ReasonContentLength
+	case b.BadExpect:
+		return codec.ReasonExpect
+	case end && b.Length > 0, req.Upgrade != "" && b.Length >= 0:
+		return codec.ReasonContentLength
 	}
 	req.Proto = exchange.HTTP2
 	req.Body, req.ContentLength = nil, 0
-	if !end && b.length != 0 && req.Upgrade == "" {
-		req.Body, req.ContentLength = &ss.body, b.length
+	if !end && b.Length != 0 && req.Upgrade == "" {
+		req.Body, req.ContentLength = &ss.body, b.Length
 	}
-	req.ExpectContinue = b.expects && req.Body != nil
+	req.ExpectContinue = b.Expects && req.Body != nil
 	req.TETrailers, req.Trailer = b.teTrailers, ""
 	if req.Body != nil {
-		req.Trailer = b.trailer
+		req.Trailer = b.Trailer
 	}
 	req.Header, b.fields = b.fields, req.Header
 
@@ -64,70 +65,63 @@ func (ss *serverStream) take(c *serverConn, end bool) Reason {
 		c.now = time.Now()
 	}
 	x := &ss.exchange
-	x.Begin(&c.info, c.srv.options.Scheme)
+	x.Begin(&c.info, "http")
 	x.Start, x.Interim = c.now, ss
-	ss.body = requestBody{ss: ss, pace: c.srv.pace(), asked: !req.ExpectContinue}
-	return ReasonNone
+	ss.body = requestBody{ss: ss, pace: c.srv.Options.Pace(), asked: !req.ExpectContinue}
+	return codec.ReasonNone
 }
 
 // takeTarget takes what the pseudo-header fields say: RFC 9113, section 8.3.1,
 // and RFC 8441, section 4.
-func takeTarget(b *block, req *exchange.Request, maxTarget int) Reason {
+func takeTarget(b *block, req *exchange.Request, maxTarget int) codec.Reason {
 	const target = sawMethod | sawScheme | sawPath
 	connect := b.method == http.MethodConnect
 	switch {
 	case connect && b.seen&sawProtocol == 0:
 		if b.seen != sawMethod|sawAuthority {
-			return ReasonPseudo
+			return codec.ReasonPseudo
 		}
-		return ReasonConnect
+		return codec.ReasonConnect
 	case b.seen&target != target || b.seen&sawStatus != 0 || connect != (b.seen&sawProtocol != 0):
-		return ReasonPseudo
+		return codec.ReasonPseudo
 	case b.scheme != "http" && b.scheme != "https", b.path == "":
-		return ReasonPseudo
-	case !isToken(b.method):
-		return ReasonMethod
+		return codec.ReasonPseudo
+	case !codec.IsToken(b.method):
+		return codec.ReasonMethod
 	case len(b.path) > maxTarget:
-		return ReasonTargetTooLong
+		return codec.ReasonTargetTooLong
 	}
 	req.Method, req.Authority, req.Upgrade = b.method, b.authority, ""
 	if connect {
-		if !isToken(b.protocol) || foreignProtocol(b.protocol) {
-			return ReasonUpgrade
+		if !codec.MayUpgradeTo(b.protocol) {
+			return codec.ReasonUpgrade
 		}
 		req.Method, req.Upgrade = http.MethodGet, b.protocol
 	}
-	if !splitTarget(b.path, req) {
-		return ReasonTarget
+	if codec.ParsePath(b.path, req) < len(b.path) || b.path[0] != '/' && (b.path != "*" || req.Method != http.MethodOptions) {
+		return codec.ReasonTarget
 	}
 	switch {
-	case b.hosts > 1:
-		return ReasonAuthority
+	case b.Hosts > 1:
+		return codec.ReasonAuthority
 	case b.seen&sawAuthority == 0:
-		req.Authority = b.host
-	case b.hosts == 1 && b.host != b.authority:
-		return ReasonAuthority
+		req.Authority = b.Host
+	case b.Hosts == 1 && b.Host != b.authority:
+		return codec.ReasonAuthority
 	}
-	if !validAuthority(req.Authority) {
-		return ReasonAuthority
+	if !codec.ValidAuthority(req.Authority) {
+		return codec.ReasonAuthority
 	}
 	if req.Upgrade == websocket {
 		addWebSocketKey(&b.fields)
 	}
-	return ReasonNone
-}
-
-// foreignProtocol reports a protocol that a tunnel must not carry: HTTP, whose
-// requests would pass unseen, and TLS, whose ends would not be the intended
-// ones.
-func foreignProtocol(name string) bool {
-	return exchange.EqualFold(name, "h2c") || exchange.EqualFold(name, "HTTP") || exchange.EqualFold(name, "TLS")
+	return codec.ReasonNone
 }
 
 // run has the handler answer the request. It is the job of a worker.
-func (ss *serverStream) run() {
+func (ss *serverStream) Run() {
 	c, x := ss.conn, &ss.exchange
-	handler, panics := c.srv.options.Handler, c.eng.OnPanic
+	handler, panics := c.srv.Options.Handler, c.eng.OnPanic
 	defer c.workerDone()
 	var failure *exchange.Error
 	sound := panics.Do(func() {
@@ -191,7 +185,7 @@ func (ss *serverStream) leave() {
 // unpulled returns how many received bytes were not pulled. mu is held.
 func (st *stream) unpulled() (n int64) {
 	for _, b := range st.pieces {
-		n += int64(b.w - b.r)
+		n += int64(b.W - b.R)
 	}
 	return n
 }
@@ -204,9 +198,9 @@ func (ss *serverStream) recycle() {
 	x.Request = exchange.Request{Header: x.Request.Header}
 	x.Response.Reset()
 	x.Conn, x.Interim = nil, nil
-	eng := ss.conn.eng
+	srv := ss.conn.srv
 	ss.conn, ss.l = nil, nil
-	eng.streams.Put(ss)
+	srv.streams.Put(ss)
 }
 
 // requestFailed converts an error of receiving the request into one of the
@@ -214,13 +208,13 @@ func (ss *serverStream) recycle() {
 func (ss *serverStream) requestFailed(err error) *exchange.Error {
 	failure := &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultClient, Wrote: true, Err: err}
 	reset, wasReset := errors.AsType[resetError](err)
-	reason, malformed := errors.AsType[Reason](err)
+	reason, malformed := errors.AsType[codec.Reason](err)
 	switch {
 	case errors.Is(err, exchange.ErrTimeout):
-		failure.Timeout, failure.Status = true, ReasonBodyTimeout.Status()
+		failure.Timeout, failure.Status = true, codec.ReasonBodyTimeout.Status()
 	case errors.Is(err, exchange.ErrInterrupted), errors.Is(err, errEnded):
 		failure.Fault = exchange.FaultGateway
-	case reason == ReasonMemory:
+	case reason == codec.ReasonMemory:
 		failure.Fault, failure.Err, failure.Status = exchange.FaultGateway, reason, 503
 	case malformed:
 		failure.Err, failure.Status = reason, 400

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -19,7 +20,7 @@ func newClient(t testing.TB) *http.Client {
 
 func TestRequestReachesHandler(t *testing.T) {
 	var seen exchange.Request
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		seen = x.Request
 		seen.Header = exchange.Fields{}
 		for _, field := range x.Request.Header.All() {

@@ -1,21 +1,19 @@
 package http2
 
 import (
-	"errors"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/tunnel"
 )
-
-var errNotAsked = errors.New("protocol switch that nobody asked for")
 
 // serveTunnel answers 200, which is what 101 is to an extended CONNECT, and
 // carries bytes both ways.
 func (ss *serverStream) serveTunnel() *exchange.Error {
 	x := &ss.exchange
 	if x.Response.Status != 101 || x.Request.Upgrade == "" {
-		return &exchange.Error{Phase: exchange.PhaseTunnel, Fault: exchange.FaultGateway, Wrote: true, Err: errNotAsked}
+		return &exchange.Error{Phase: exchange.PhaseTunnel, Fault: exchange.FaultGateway, Wrote: true, Err: codec.ErrUnrequestedUpgrade}
 	}
 	srv := ss.conn.srv
 	srv.tunnels.Add(1)
@@ -25,14 +23,10 @@ func (ss *serverStream) serveTunnel() *exchange.Error {
 	if failure := ss.sendHead(false, true); failure != nil {
 		return failure
 	}
-	idle := x.Timeouts.Idle
-	if idle <= 0 {
-		idle = srv.options.TunnelTimeout
-	}
 	eng := ss.l.eng
-	buf := eng.getBuffer(bufferLarge)
-	defer eng.putBuffer(buf)
-	return tunnel.Carry(x, tunnelClient{ss}, tunnel.Options{Idle: idle, Buffer: buf.b, OnPanic: eng.OnPanic})
+	buf := eng.GetBuffer(codec.BufferLarge)
+	defer eng.PutBuffer(buf)
+	return tunnel.Carry(x, tunnelClient{ss}, tunnel.Options{Idle: x.Timeouts.IdleOr(srv.Options.TunnelTimeout), Buffer: buf.B, OnPanic: eng.OnPanic})
 }
 
 // tunnelClient is the client's side of a tunnel.

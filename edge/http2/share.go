@@ -1,6 +1,10 @@
 package http2
 
-import "time"
+import (
+	"time"
+
+	"github.com/grayfed/grayfed/edge/codec"
+)
 
 // share is how the streams to an endpoint share the flow-control window of their
 // connection.
@@ -32,7 +36,7 @@ const (
 	// again: Go's server opens it by 4 KiB at least.
 	unreported = 4 << 10
 	// shutMost is after how many ticks the reserve ends.
-	shutMost = int(time.Second / sweepTick)
+	shutMost = int(time.Second / codec.SweepInterval)
 )
 
 // lastPart returns how many bytes the reserve has, if there is one.

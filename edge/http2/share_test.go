@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -20,7 +21,7 @@ import (
 // upload still gets through on the same connection.
 func TestUnreadUploadLeavesAWindow(t *testing.T) {
 	const window, stalled = 1 << 20, 3
-	transport, listener := newTransport(t, TransportOptions{MaxConns: 1})
+	transport, listener := newTransport(t, codec.TransportOptions{MaxConns: 1})
 	arrived := make(chan struct{})
 	var serving, asking sync.WaitGroup
 	defer serving.Wait()
@@ -56,7 +57,7 @@ func TestUnreadUploadLeavesAWindow(t *testing.T) {
 // is used up long before that of the connection. No other upload is the cause.
 func TestUnreadUploadIsBlamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport := newTransportTo(t, TransportOptions{WriteTimeout: time.Second}, func(origin *raw) {
+		transport := newTransportTo(t, codec.TransportOptions{WriteTimeout: time.Second}, func(origin *raw) {
 			origin.check(origin.framer.WriteWindowUpdate(0, 1<<30)) // as nginx does
 			origin.headers(origin.await(http2.FrameHeaders).stream, true, ":status", "204")
 			for e := origin.next(); !e.closed; e = origin.next() {
@@ -77,10 +78,10 @@ func TestUnreadUploadIsBlamed(t *testing.T) {
 // others get through all the same, and no upload has to wait for a tick.
 func TestWindowOpenedLate(t *testing.T) {
 	const size = 4 * defaultWindow
-	engine := NewEngine() // it does not run: no tick comes
-	defer engine.workers.stop()
+	engine := codec.NewEngine() // it does not run: no tick comes
+	defer engine.StopWorkers()
 	for _, c := range []struct{ unread, step int }{{0, defaultWindow}, {30_000, defaultWindow / 2}} {
-		transport, listener := newTransport(t, TransportOptions{MaxConns: 1, Engine: engine})
+		transport, listener := newTransport(t, codec.TransportOptions{MaxConns: 1, Engine: engine})
 		var serving, asking sync.WaitGroup
 		serving.Go(func() {
 			origin := acceptRaw(t, listener, http2.Setting{ID: http2.SettingInitialWindowSize, Val: size})
@@ -170,7 +171,7 @@ func TestStalledUploadTimesOut(t *testing.T) {
 	defer close(release)
 	const timeout = 500 * time.Millisecond
 	engine := newStillEngine(t)
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: engine, WriteTimeout: timeout, MaxConns: 1, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: engine, WriteTimeout: timeout, MaxConns: 1, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +183,7 @@ func TestStalledUploadTimesOut(t *testing.T) {
 		end(x)
 	}()
 	await(t, "the upload waits", func() bool { return transport.stalled() == 1 })
-	for range 10 * timeout / sweepTick {
+	for range 10 * timeout / codec.SweepInterval {
 		x := request("POST", whole(strings.Repeat("x", 8<<10)), 8<<10)
 		if err := transport.RoundTrip(x); err != nil {
 			t.Error(err)
@@ -201,7 +202,7 @@ func TestUnreadUploadsSpread(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
 	var read atomic.Int64
-	transport, err := NewTransport(TransportOptions{Engine: runEngine(t), ConnectTimeout: time.Minute, Address: newOrigin(t, http.HandlerFunc(
+	transport, err := NewTransport(codec.TransportOptions{Engine: runEngine(t), ConnectTimeout: time.Minute, Address: newOrigin(t, http.HandlerFunc(
 		func(_ http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodPut {
 				<-release
@@ -225,7 +226,7 @@ func TestUnreadUploadsSpread(t *testing.T) {
 		x := request(method, new(torrent), -1)
 		asking.Go(func() { _ = transport.RoundTrip(x); end(x) })
 		defer x.Cancel(exchange.ErrClientGone)
-		pass(t, transport.eng, sweepTick)
+		pass(t, transport.eng, codec.SweepInterval)
 	}
 	before := read.Load()
 	await(t, "the upload that is read", func() bool { return read.Load() > before+4<<20 })
@@ -236,7 +237,7 @@ func TestUnreadUploadsSpread(t *testing.T) {
 func TestUploadWaitsForTheClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 100_000
-		options := TransportOptions{WriteTimeout: time.Second}
+		options := codec.TransportOptions{WriteTimeout: time.Second}
 		taken := make(chan struct{})
 		transport := newTransportTo(t, options, func(origin *raw) {
 			origin.headers(origin.await(http2.FrameHeaders).stream, false, ":status", "200")
@@ -271,7 +272,7 @@ func TestUploadWaitsForTheClient(t *testing.T) {
 func TestLargeWindowOpenedLate(t *testing.T) {
 	t.Parallel()
 	const window = 1 << 20
-	transport := newTransportTo(t, TransportOptions{}, func(origin *raw) {
+	transport := newTransportTo(t, codec.TransportOptions{}, func(origin *raw) {
 		origin.check(origin.framer.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: maxWindow}))
 		origin.check(origin.framer.WriteWindowUpdate(0, window-defaultWindow))
 		used := 0

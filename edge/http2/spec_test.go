@@ -19,12 +19,13 @@ import (
 	spec2 "github.com/summerwind/h2spec/http2"
 	"github.com/summerwind/h2spec/spec"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // TestSpecification runs h2spec, all of it.
 func TestSpecification(t *testing.T) {
-	options := Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	options := codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		if _, err := readAll(x.Request.Body); err == nil {
 			answer(x, 200, "hello, world")
 		}

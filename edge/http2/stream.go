@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -23,8 +24,8 @@ func (e resetError) Error() string { return "stream was reset: " + e.code.String
 // the exchange that the stream carries may use it. The link's mu guards
 // everything, except where a comment says otherwise.
 type stream struct {
-	l    *link // set before anybody else knows the stream
-	call *call // a transport's
+	l    *link            // set before anybody else knows the stream
+	call *upstreamRequest // a transport's
 	streamState
 
 	// The fields below are memory that the next stream reuses.
@@ -32,7 +33,7 @@ type stream struct {
 	// readable and writable wake the goroutine that reads and the one that
 	// writes. These then check the stream's state, which may not have changed.
 	readable, writable chan struct{}
-	pieces             []*buffer // received data that was not pulled
+	pieces             []*codec.Buffer // received data that was not pulled
 	trailer            exchange.Fields
 }
 
@@ -165,7 +166,7 @@ func (st *stream) remove() {
 	st.uncount()
 	delete(l.streams, st.id)
 	if len(l.streams) == 0 {
-		l.quietSince = l.eng.now.Load()
+		l.quietSince = l.eng.Now()
 		l.wasIdle, l.responded = true, false
 	}
 	how := st.reset
@@ -178,8 +179,8 @@ func (st *stream) remove() {
 		l.giveBack(st.unpulled())
 	}
 	for i, b := range st.pieces {
-		l.eng.held.Add(-int64(b.w - b.r))
-		l.eng.putBuffer(b)
+		l.eng.Buffered.Add(-int64(b.W - b.R))
+		l.eng.PutBuffer(b)
 		st.pieces[i] = nil
 	}
 	st.pieces = st.pieces[:0]
@@ -187,20 +188,20 @@ func (st *stream) remove() {
 
 // sweep ends waits that have lasted too long. mu is held.
 func (st *stream) sweep(now int64) {
-	if over(st.readUntil, now) {
+	if codec.Expired(st.readUntil, now) {
 		st.readUntil, st.late = 0, true
 		wake(st.readable)
 	}
-	if !over(st.writeUntil, now) {
+	if !codec.Expired(st.writeUntil, now) {
 		return
 	}
 	if st.call != nil && st.hasPiece() {
 		// The endpoint may wait for the client to take the response.
-		st.writeUntil = st.l.eng.until(st.idle)
+		st.writeUntil = st.l.eng.After(st.idle)
 		return
 	}
 	st.writeUntil = 0
-	st.l.opts.counts[ReasonWindowTimeout].Add(1)
+	st.l.opts.counts[codec.ReasonWindowTimeout].Add(1)
 	st.fail(errWindow)
 }
 
@@ -268,7 +269,7 @@ func (st *stream) wait(idle time.Duration, sent int) int {
 		return sent
 	}
 	if st.writeUntil == 0 || sent >= progress {
-		st.idle, st.writeUntil, st.waitsFrom, sent = idle, l.eng.until(idle), l.bodySent, 0
+		st.idle, st.writeUntil, st.waitsFrom, sent = idle, l.eng.After(idle), l.bodySent, 0
 	}
 	switch {
 	case st.sendWindow <= 0 && len(l.out) < outLimit:
@@ -307,7 +308,7 @@ func (st *stream) queue(p []byte, end bool) {
 	l.sendWindow -= int64(len(p))
 	l.bodySent += int64(len(p))
 	if st.readUntil != 0 && st.pullIdle > 0 { // a peer that reads may take its time to send
-		st.readUntil = sooner(l.eng.until(st.pullIdle), st.pullUntil)
+		st.readUntil = codec.Sooner(l.eng.After(st.pullIdle), st.pullUntil)
 	}
 	l.budget.sent(len(p))
 	if end {

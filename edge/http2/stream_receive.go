@@ -4,6 +4,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -13,23 +14,23 @@ func (st *stream) store(data []byte) {
 		return
 	}
 	eng := st.l.eng
-	eng.held.Add(int64(len(data)))
+	eng.Buffered.Add(int64(len(data)))
 	if st.writeUntil != 0 && st.call != nil { // an endpoint that responds may leave the rest of the request unread
-		st.writeUntil = eng.until(st.idle)
+		st.writeUntil = eng.After(st.idle)
 	}
 	for len(data) > 0 {
 		n := len(st.pieces)
-		if n == 0 || st.pieces[n-1].w == len(st.pieces[n-1].b) {
-			class := bufferLarge
-			if n == 0 && len(data) <= bufferSizes[bufferSmall] && st.left <= int64(bufferSizes[bufferSmall]-len(data)) {
-				class = bufferSmall
+		if n == 0 || st.pieces[n-1].W == len(st.pieces[n-1].B) {
+			class := codec.BufferLarge
+			if n == 0 && len(data) <= codec.SmallBufferSize && st.left <= int64(codec.SmallBufferSize-len(data)) {
+				class = codec.BufferSmall
 			}
-			st.pieces = append(st.pieces, eng.getBuffer(class))
+			st.pieces = append(st.pieces, eng.GetBuffer(class))
 			n++
 		}
 		b := st.pieces[n-1]
-		copied := copy(b.b[b.w:], data)
-		b.w += copied
+		copied := copy(b.B[b.W:], data)
+		b.W += copied
 		data = data[copied:]
 	}
 	wake(st.readable)
@@ -50,7 +51,7 @@ func (st *stream) ready(had int64) bool {
 
 // hasPiece reports whether something was received and not pulled. mu is held.
 func (st *stream) hasPiece() bool {
-	return len(st.pieces) > 1 || (len(st.pieces) == 1 && st.pieces[0].r < st.pieces[0].w)
+	return len(st.pieces) > 1 || (len(st.pieces) == 1 && st.pieces[0].R < st.pieces[0].W)
 }
 
 // pull returns the next piece of what was received, io.EOF at its end. idle
@@ -74,10 +75,10 @@ func (st *stream) pull(idle time.Duration, deadline int64) ([]byte, error) {
 		return nil, io.EOF
 	}
 	b := st.pieces[0]
-	piece := b.b[b.r:b.w]
-	b.r = b.w
+	piece := b.B[b.R:b.W]
+	b.R = b.W
 	st.drained = st.peerEnded && !st.hasPiece()
-	l.eng.held.Add(-int64(len(piece)))
+	l.eng.Buffered.Add(-int64(len(piece)))
 	st.giveBack(int64(len(piece)))
 	l.flush()
 	return piece, nil
@@ -90,7 +91,7 @@ func (st *stream) await(had int64, idle time.Duration, deadline int64) (late boo
 	for !st.ready(had) && !st.late {
 		if st.readUntil == 0 {
 			st.pullIdle, st.pullUntil = idle, deadline
-			st.readUntil = sooner(l.eng.until(idle), deadline)
+			st.readUntil = codec.Sooner(l.eng.After(idle), deadline)
 		}
 		l.mu.Unlock()
 		<-st.readable
@@ -122,15 +123,15 @@ func (st *stream) receive(had int64, idle time.Duration) (has int64, err error) 
 
 // freeFirst releases the piece that was pulled last. mu is held.
 func (st *stream) freeFirst() {
-	if len(st.pieces) == 0 || st.pieces[0].r < st.pieces[0].w {
+	if len(st.pieces) == 0 || st.pieces[0].R < st.pieces[0].W {
 		return
 	}
 	b := st.pieces[0]
-	if len(st.pieces) == 1 && b.w < len(b.b) {
-		b.r, b.w = 0, 0
+	if len(st.pieces) == 1 && b.W < len(b.B) {
+		b.R, b.W = 0, 0
 		return
 	}
-	st.l.eng.putBuffer(b)
+	st.l.eng.PutBuffer(b)
 	n := copy(st.pieces, st.pieces[1:])
 	st.pieces[n] = nil
 	st.pieces = st.pieces[:n]
@@ -169,7 +170,7 @@ func (st *stream) buffered() ([]byte, bool) {
 	if len(st.pieces) == 0 {
 		return nil, true
 	}
-	return st.pieces[0].b[st.pieces[0].r:st.pieces[0].w], true
+	return st.pieces[0].B[st.pieces[0].R:st.pieces[0].W], true
 }
 
 // stopPulls makes pulls fail, or allows them again.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -48,7 +49,7 @@ func (b *scripted) Trailer() *exchange.Fields {
 }
 
 func TestResponses(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		resp := &x.Response
 		switch x.Request.Path {
 		case "/text":
@@ -121,7 +122,7 @@ func TestResponses(t *testing.T) {
 // TestSmallerTable has a client whose decoder keeps no table, and which has to
 // be told that nothing is kept.
 func TestSmallerTable(t *testing.T) {
-	r := newRig(t, Options{Handler: newReuse()})
+	r := newRig(t, codec.ServerOptions{Handler: newReuse()})
 	client := dialRaw(t, r.address, http2.Setting{ID: http2.SettingHeaderTableSize, Val: 0})
 	for id, first := range []byte{0x20, 0x88} {
 		client.headers(uint32(2*id+1), true, get()...)
@@ -132,7 +133,7 @@ func TestSmallerTable(t *testing.T) {
 }
 
 func TestCookiesAreJoined(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		cookie, _ := x.Request.Header.Get(exchange.FieldCookie)
 		after, _ := x.Request.Header.GetName("z")
 		if n := x.Request.Header.Count(exchange.FieldCookie); n != 1 {
@@ -146,7 +147,7 @@ func TestCookiesAreJoined(t *testing.T) {
 		t.Errorf("got %q", got.body)
 	}
 	// Together they count as one field.
-	few := newRig(t, Options{MaxFields: 6, Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "few") }}})
+	few := newRig(t, codec.ServerOptions{MaxFields: 6, Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "few") }}})
 	other := dialRaw(t, few.address)
 	other.headers(1, true, get("y", "1", "cookie", "a=b", "cookie", "c=d")...)
 	if got := other.response(1); got.body != "few" {
@@ -168,7 +169,7 @@ func TestCookiesAreJoined(t *testing.T) {
 // client reads nothing. They must not pile up in memory.
 func TestInterimResponsesToADeafClient(t *testing.T) {
 	hinting, done := make(chan *serverStream), make(chan struct{})
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		if x.Request.Path == "/hints" {
 			hinting <- x.Interim.(*serverStream)
 			<-done
@@ -198,7 +199,7 @@ func TestInterimResponsesToADeafClient(t *testing.T) {
 }
 
 func TestInterimResponses(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		if x.Request.Path == "/hints" {
 			var header exchange.Fields
 			header.Add("Link", "</a.css>")
@@ -244,7 +245,7 @@ func TestInterimResponses(t *testing.T) {
 // TestEarlyResponse answers before the body has come: the client gets the
 // whole answer, and is told to send no more.
 func TestEarlyResponse(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 413, "too much") }}})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 413, "too much") }}})
 	client := dialRaw(t, r.address)
 	client.headers(1, false, post("content-length", "1000000")...)
 	client.check(client.framer.WriteData(1, false, make([]byte, 1000)))
@@ -266,7 +267,7 @@ func TestEarlyResponse(t *testing.T) {
 func TestClientResetCancels(t *testing.T) {
 	causes, ends := make(chan error, 1), make(chan error, 1)
 	began := make(chan struct{})
-	r := newRig(t, Options{Handler: handler{
+	r := newRig(t, codec.ServerOptions{Handler: handler{
 		serve: func(x *exchange.Exchange) {
 			interrupted := make(cancelSignal, 1)
 			if err := x.Await(interrupted); err != nil {
@@ -295,7 +296,7 @@ func TestClientResetCancels(t *testing.T) {
 func TestClosedConnectionCancels(t *testing.T) {
 	causes := make(chan error, 1)
 	began := make(chan struct{})
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		interrupted := make(cancelSignal, 1)
 		if err := x.Await(interrupted); err != nil {
 			t.Error(err)
@@ -318,7 +319,7 @@ func TestClosedConnectionCancels(t *testing.T) {
 // opens.
 func TestWindowFollowsPulls(t *testing.T) {
 	pull := make(chan struct{})
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		<-pull
 		body, err := readAll(x.Request.Body)
 		answer(x, 200, fmt.Sprint(len(body), err))
@@ -350,7 +351,7 @@ func TestWindowFollowsPulls(t *testing.T) {
 // window allows.
 func TestWindowIsKept(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{Handler: h})
+	r := newRig(t, codec.ServerOptions{Handler: h})
 	defer close(h.release)
 	client := dialRaw(t, r.address)
 	client.headers(1, false, post()...)
@@ -366,7 +367,7 @@ func TestWindowIsKept(t *testing.T) {
 // TestUnreadBodiesReturnTheirWindow sends many bodies that nobody pulls: what
 // they took of the connection's window comes back when they are over.
 func TestUnreadBodiesReturnTheirWindow(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "ok") }}, MaxStreams: 5})
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) { answer(x, 200, "ok") }}, MaxStreams: 5})
 	client := dialRaw(t, r.address)
 	id, sent, window, open := uint32(1), 0, defaultWindow, 0
 	for sent < 4<<20 {

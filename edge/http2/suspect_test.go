@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -19,7 +20,7 @@ func timeOut(t *testing.T, transport *Transport) {
 	t.Helper()
 	pass(t, transport.eng, 0)
 	x := request("GET", nil, 0)
-	x.Deadline = time.Now().Add(4 * sweepTick)
+	x.Deadline = time.Now().Add(4 * codec.SweepInterval)
 	if failure := exchange.AsError(transport.RoundTrip(x)); failure == nil || !failure.Timeout {
 		t.Errorf("got %v", failure)
 	}
@@ -30,7 +31,7 @@ func timeOut(t *testing.T, transport *Transport) {
 // timed out, the next one uses another connection.
 func TestLostConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		serving.Go(func() {
@@ -61,7 +62,7 @@ func TestLostConnection(t *testing.T) {
 // keeps its connection, and gets no more than two PINGs until it has responded.
 func TestSlowEndpointGetsFewPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		pings := 0
@@ -111,7 +112,7 @@ func TestShutWindow(t *testing.T) {
 		refuses bool
 		moves   bool
 	}{{whole("x"), "", false, true}, {whole("x"), "", true, false}, {nil, "", false, false}, {nil, websocket, false, true}} {
-		transport, listener := newTransport(t, TransportOptions{})
+		transport, listener := newTransport(t, codec.TransportOptions{})
 		var serving, asking sync.WaitGroup
 		release := make(chan struct{})
 		serving.Go(func() {
@@ -159,7 +160,7 @@ func TestShutWindow(t *testing.T) {
 // another connection would be better for new requests. It accepts no other.
 func TestEndpointThatLimitsConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{ConnectTimeout: 50 * time.Millisecond})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{ConnectTimeout: 50 * time.Millisecond})
 		var serving, uploading sync.WaitGroup
 		defer serving.Wait()
 		serving.Go(func() {
@@ -217,7 +218,7 @@ func askUntilServed(t *testing.T, transport *Transport, listener net.Listener) {
 // hangs. Requests soon use another.
 func TestHungConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{ConnectTimeout: 50 * time.Millisecond})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{ConnectTimeout: 50 * time.Millisecond})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		serving.Go(func() {

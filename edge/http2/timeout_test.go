@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -77,7 +78,7 @@ func TestTimeouts(t *testing.T) {
 			if e := goAway(half); e.kind != 0 {
 				t.Errorf("got %+v", e)
 			}
-			if r.server.Stats().Refused[ReasonHeadTimeout] != 1 {
+			if r.server.Stats().Rejected[codec.ReasonHeadTimeout] != 1 {
 				t.Error("it was not counted")
 			}
 		},
@@ -85,7 +86,7 @@ func TestTimeouts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ends := make(chan error, 1)
-				r, client := newPipeRig(t, Options{
+				r, client := newPipeRig(t, codec.ServerOptions{
 					Handler: handler{
 						serve: func(x *exchange.Exchange) {
 							if x.Request.Method == http.MethodPost {
@@ -111,7 +112,7 @@ func TestTimeouts(t *testing.T) {
 func TestSteadyReaderIsNotCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 300_000
-		_, client := newPipeRig(t, Options{
+		_, client := newPipeRig(t, codec.ServerOptions{
 			Handler:      handler{serve: func(x *exchange.Exchange) { answer(x, 200, strings.Repeat("x", size)) }},
 			WriteTimeout: time.Second,
 		})
@@ -139,14 +140,14 @@ func TestSilentUploadKeepsItsAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := &paused{end: make(chan struct{})}
 		endpoint := newPipeListener()
-		newRigOn(t, endpoint, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+		newRigOn(t, endpoint, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 			x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, -1, body
 		}}}, nil)
-		transport := newTransportOn(t, endpoint, TransportOptions{Dial: endpoint.dial})
-		gateway, client := newPipeRig(t, Options{Handler: &proxy{transport: transport}, BodyTimeout: 50 * time.Millisecond})
+		transport := newTransportOn(t, endpoint, codec.TransportOptions{Dial: endpoint.dial})
+		gateway, client := newPipeRig(t, codec.ServerOptions{Handler: &proxy{transport: transport}, BodyTimeout: 50 * time.Millisecond})
 		client.headers(1, false, post()...)
 		client.await(http2.FrameData)
-		pass(t, gateway.engine, 4*sweepTick) // the time for the body is over
+		pass(t, gateway.engine, 4*codec.SweepInterval) // the time for the body is over
 		close(body.end)
 		if e := client.await(http2.FrameData); !e.end {
 			t.Errorf("got %+v", e)

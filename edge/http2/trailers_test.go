@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -23,7 +24,7 @@ func TestTrailersTravelAlone(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		got <- r.Trailer.Get("X-Sum")
 	}))
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +61,7 @@ func TestTrailersLeaveRoom(t *testing.T) {
 			<-release
 		}
 	}))
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), MaxConns: limit, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), MaxConns: limit, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func TestTrailersLeaveRoom(t *testing.T) {
 // time. The endpoint is not to blame.
 func TestTrailersWaitInVain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport := newTransportTo(t, TransportOptions{MaxConns: 1, ConnectTimeout: 50 * time.Millisecond}, func(origin *raw) {
+		transport := newTransportTo(t, codec.TransportOptions{MaxConns: 1, ConnectTimeout: 50 * time.Millisecond}, func(origin *raw) {
 			e := origin.await(http2.FrameHeaders)
 			origin.headers(e.stream, false, ":status", "200")
 			for !origin.next().closed {

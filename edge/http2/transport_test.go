@@ -12,11 +12,12 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // newTransport is a transport to a listener that the test accepts from.
-func newTransport(t testing.TB, options TransportOptions) (*Transport, net.Listener) {
+func newTransport(t testing.TB, options codec.TransportOptions) (*Transport, net.Listener) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -26,14 +27,14 @@ func newTransport(t testing.TB, options TransportOptions) (*Transport, net.Liste
 }
 
 // newPipeTransport is newTransport in memory.
-func newPipeTransport(t testing.TB, options TransportOptions) (*Transport, net.Listener) {
+func newPipeTransport(t testing.TB, options codec.TransportOptions) (*Transport, net.Listener) {
 	t.Helper()
 	listener := newPipeListener()
 	options.Dial = listener.dial
 	return newTransportOn(t, listener, options), listener
 }
 
-func newTransportOn(t testing.TB, listener net.Listener, options TransportOptions) *Transport {
+func newTransportOn(t testing.TB, listener net.Listener, options codec.TransportOptions) *Transport {
 	t.Helper()
 	options.Address = listener.Addr().String()
 	if options.Engine == nil {
@@ -56,7 +57,7 @@ func newTransportOn(t testing.TB, listener net.Listener, options TransportOption
 
 // newTransportTo returns a transport to an endpoint in memory, which serve plays on the
 // first connection. The test ends when serve has.
-func newTransportTo(t testing.TB, options TransportOptions, serve func(origin *raw)) *Transport {
+func newTransportTo(t testing.TB, options codec.TransportOptions, serve func(origin *raw)) *Transport {
 	t.Helper()
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
@@ -100,7 +101,7 @@ func end(x *exchange.Exchange) {
 }
 
 func TestRoundTrip(t *testing.T) {
-	transport := newTransportTo(t, TransportOptions{}, func(origin *raw) {
+	transport := newTransportTo(t, codec.TransportOptions{}, func(origin *raw) {
 		e := origin.await(http2.FrameHeaders)
 		if e.fields[":method"] != "PUT" || e.fields[":path"] != "/?a" || e.fields[":authority"] != "a.test" || e.fields[":scheme"] != "http" ||
 			e.fields["content-length"] != "4" || e.fields["te"] != "trailers" || e.fields["x-mixed"] != "Case" || e.fields["connection"] != "" {
@@ -222,7 +223,7 @@ func TestFailures(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				transport, listener := newPipeTransport(t, TransportOptions{})
+				transport, listener := newPipeTransport(t, codec.TransportOptions{})
 				var serving sync.WaitGroup
 				defer serving.Wait()
 				serving.Go(func() {
@@ -273,7 +274,7 @@ func TestManyInterimResponses(t *testing.T) {
 		{"large", 2 << 10, 1, 99},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			transport, listener := newTransport(t, TransportOptions{})
+			transport, listener := newTransport(t, codec.TransportOptions{})
 			hints := &heldHints{release: make(chan struct{})}
 			var serving sync.WaitGroup
 			defer serving.Wait()
@@ -315,7 +316,7 @@ func TestBrokenBodies(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				transport := newTransportTo(t, TransportOptions{}, func(origin *raw) {
+				transport := newTransportTo(t, codec.TransportOptions{}, func(origin *raw) {
 					origin.await(http2.FrameHeaders)
 					origin.headers(1, false, ":status", "200", "content-length", "6")
 					origin.check(origin.framer.WriteData(1, false, []byte("abc")))
@@ -341,7 +342,7 @@ func TestBrokenBodies(t *testing.T) {
 // TestGoAwayAllowsAnotherTry has an endpoint that ends its connection: what it
 // has not looked at goes over another one, the rest is answered.
 func TestGoAwayAllowsAnotherTry(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{})
+	transport, listener := newTransport(t, codec.TransportOptions{})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	serving.Go(func() {
@@ -377,7 +378,7 @@ func TestGoAwayAllowsAnotherTry(t *testing.T) {
 
 func TestCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		transport, listener := newPipeTransport(t, TransportOptions{})
+		transport, listener := newPipeTransport(t, codec.TransportOptions{})
 		var serving sync.WaitGroup
 		defer serving.Wait()
 		x := request("GET", nil, 0)
@@ -413,7 +414,7 @@ func TestCancellation(t *testing.T) {
 
 // TestEarlyAnswerEndsTheUpload has an endpoint that answers and wants no more.
 func TestEarlyAnswerEndsTheUpload(t *testing.T) {
-	transport := newTransportTo(t, TransportOptions{}, func(origin *raw) {
+	transport := newTransportTo(t, codec.TransportOptions{}, func(origin *raw) {
 		origin.await(http2.FrameData)
 		origin.headers(1, true, ":status", "403")
 		origin.check(origin.framer.WriteRSTStream(1, http2.ErrCodeNo))
@@ -464,7 +465,7 @@ func TestDeadlineWithinBody(t *testing.T) {
 	for name, late := range map[string]bool{"pulled in time": false, "pulled late": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				transport, listener := newPipeTransport(t, TransportOptions{})
+				transport, listener := newPipeTransport(t, codec.TransportOptions{})
 				x := request(http.MethodGet, nil, 0)
 				x.Deadline = time.Now().Add(200 * time.Millisecond)
 				var serving sync.WaitGroup
@@ -481,7 +482,7 @@ func TestDeadlineWithinBody(t *testing.T) {
 				}
 				defer end(x)
 				if late {
-					await(t, "the deadline", func() bool { return transport.eng.now.Load() > transport.eng.at(x.Deadline) })
+					await(t, "the deadline", func() bool { return transport.eng.Now() > transport.eng.At(x.Deadline) })
 				}
 				_, err := x.Response.Body.Next()
 				want := map[bool]exchange.Fault{false: exchange.FaultUpstream, true: exchange.FaultGateway}[late]

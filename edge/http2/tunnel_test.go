@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -56,7 +57,7 @@ func TestTunnel(t *testing.T) {
 	tunnel := newEchoTunnel()
 	ends := make(chan error, 1)
 	var sent, received int64
-	r := newRig(t, Options{Handler: handler{
+	r := newRig(t, codec.ServerOptions{Handler: handler{
 		serve: func(x *exchange.Exchange) {
 			if x.Request.Method != http.MethodGet || x.Request.Upgrade != "websocket" || x.Request.Path != "/chat" || x.Request.Body != nil {
 				t.Errorf("the handler saw %+v", x.Request)
@@ -124,7 +125,7 @@ func TestTunnelsEnd(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			tunnel := newEchoTunnel()
 			ends := make(chan error, 1)
-			r := newRig(t, Options{
+			r := newRig(t, codec.ServerOptions{
 				TunnelTimeout: 200 * time.Millisecond,
 				Handler: handler{
 					serve: func(x *exchange.Exchange) {
@@ -178,7 +179,7 @@ func (t *lastTunnel) aMoment() bool {
 // tunnelTo opens a tunnel on stream 1.
 func tunnelTo(t *testing.T, tunnel exchange.Tunnel) *raw {
 	t.Helper()
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		x.Response.Status, x.Response.Upgrade, x.Response.Tunnel = 101, "chat", tunnel
 	}}})
 	client := dialRaw(t, r.address)
@@ -256,7 +257,7 @@ func TestLastBytesOfTheClient(t *testing.T) {
 
 // TestSwitchThatDidNotHappen: a plain 200 must not look like a tunnel.
 func TestSwitchThatDidNotHappen(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		if x.Request.Path == "/chat" {
 			answer(x, 200, "a page")
 			return
@@ -276,10 +277,10 @@ func TestSwitchThatDidNotHappen(t *testing.T) {
 
 // TestTunnelThroughBothSides has a tunnel over HTTP/2 on both sides.
 func TestTunnelThroughBothSides(t *testing.T) {
-	origin := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	origin := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		x.Response.Status, x.Response.Upgrade, x.Response.Tunnel = 101, x.Request.Upgrade, newEchoTunnel()
 	}}})
-	r := newProxy(t, &proxy{}, TransportOptions{Address: origin.address})
+	r := newProxy(t, &proxy{}, codec.TransportOptions{Address: origin.address})
 	client := dialRaw(t, r.address)
 	client.headers(1, false, connect("websocket")...)
 	if e := client.await(http2.FrameHeaders); e.fields[":status"] != "200" {
@@ -303,7 +304,7 @@ func TestTunnelThroughBothSides(t *testing.T) {
 // TestWebSocketFromHTTP1 is a request as an HTTP/1 client makes it: the
 // endpoint never sees its key, the client gets the accept for it.
 func TestWebSocketFromHTTP1(t *testing.T) {
-	transport, listener := newTransport(t, TransportOptions{})
+	transport, listener := newTransport(t, codec.TransportOptions{})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	serving.Go(func() {
@@ -332,7 +333,7 @@ func TestWebSocketFromHTTP1(t *testing.T) {
 }
 
 func TestEndpointWithoutExtendedConnect(t *testing.T) {
-	transport := newTransportTo(t, TransportOptions{}, func(origin *raw) {
+	transport := newTransportTo(t, codec.TransportOptions{}, func(origin *raw) {
 		if e := origin.await(http2.FrameHeaders); !e.closed {
 			t.Errorf("got %+v", e)
 		}
@@ -348,7 +349,7 @@ func TestEndpointWithoutExtendedConnect(t *testing.T) {
 
 // TestTunnelWaitsNoLongerThanItsRequest may: the endpoint never sends its settings.
 func TestTunnelWaitsNoLongerThanItsRequest(t *testing.T) {
-	transport, _ := newTransport(t, TransportOptions{ConnectTimeout: time.Hour})
+	transport, _ := newTransport(t, codec.TransportOptions{ConnectTimeout: time.Hour})
 	x := request("GET", nil, 0)
 	x.Request.Upgrade, x.Deadline = websocket, time.Now().Add(50*time.Millisecond)
 	if failure := exchange.AsError(transport.RoundTrip(x)); failure == nil || !failure.Timeout {
@@ -362,7 +363,7 @@ func TestTunnelWaitsNoLongerThanItsRequest(t *testing.T) {
 // that it knows extended CONNECT. What the call was used for before does not end
 // the wait.
 func TestTunnelWaitsForSettings(t *testing.T) {
-	usual, listener := newTransport(t, TransportOptions{})
+	usual, listener := newTransport(t, codec.TransportOptions{})
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	serving.Go(func() {
@@ -381,7 +382,7 @@ func TestTunnelWaitsForSettings(t *testing.T) {
 			t.Error(err)
 		}
 		end(x) // its call is used again below
-		transport, err := NewTransport(TransportOptions{Address: listener.Addr().String(), Engine: usual.eng, ConnectTimeout: time.Minute})
+		transport, err := NewTransport(codec.TransportOptions{Address: listener.Addr().String(), Engine: usual.eng, ConnectTimeout: time.Minute})
 		if err != nil {
 			t.Fatal(err)
 		}

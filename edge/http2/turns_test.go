@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -65,7 +66,7 @@ func TestStreamsTakeTurns(t *testing.T) {
 	}
 	t.Run("responses", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			_, client := newPipeRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+			_, client := newPipeRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 				x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, -1, newFlood()
 			}}})
 			client.open()
@@ -77,7 +78,7 @@ func TestStreamsTakeTurns(t *testing.T) {
 	})
 	t.Run("uploads", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			transport, listener := newPipeTransport(t, TransportOptions{})
+			transport, listener := newPipeTransport(t, codec.TransportOptions{})
 			var asking sync.WaitGroup
 			defer asking.Wait()
 			for range streams {
@@ -100,7 +101,7 @@ func TestStreamsTakeTurns(t *testing.T) {
 func TestWaitingForATurnIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams = 30
-		_, client := newPipeRig(t, Options{WriteTimeout: time.Second, Handler: handler{serve: func(x *exchange.Exchange) {
+		_, client := newPipeRig(t, codec.ServerOptions{WriteTimeout: time.Second, Handler: handler{serve: func(x *exchange.Exchange) {
 			x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, -1, newFlood()
 		}}})
 		client.open()
@@ -115,7 +116,7 @@ func TestWaitingForATurnIsNoStall(t *testing.T) {
 // once, even if the handlers have not ended yet.
 func TestResetStreamsLeaveRoom(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{MaxStreams: 2, Handler: h})
+	r := newRig(t, codec.ServerOptions{MaxStreams: 2, Handler: h})
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get()...)
 	client.headers(3, true, get()...)

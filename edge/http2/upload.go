@@ -8,13 +8,14 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // upload sends a request's body while the response is awaited, and perhaps
 // already passed on. There is a new one for each exchange.
 type upload struct {
-	call *call
+	call *upstreamRequest
 	// claimed is set by whichever comes first: the worker, which then pulls the
 	// body, or abandon, which leaves the body as it was.
 	claimed atomic.Bool
@@ -29,7 +30,7 @@ type upload struct {
 	done     chan struct{} // closed when the worker has ended; nil: there is none
 }
 
-var _ job = (*upload)(nil)
+var _ codec.Job = (*upload)(nil)
 
 func (u *upload) start() {
 	l := u.call.l
@@ -41,11 +42,11 @@ func (u *upload) start() {
 // startLocked is start with mu held.
 func (u *upload) startLocked() {
 	u.active, u.done = true, make(chan struct{})
-	u.call.l.eng.workers.do(u)
+	u.call.l.eng.Go(u)
 }
 
-// run implements [job].
-func (u *upload) run() {
+// run implements [codec.Job].
+func (u *upload) Run() {
 	defer close(u.done)
 	call := u.call
 	var err error
@@ -72,7 +73,7 @@ func (u *upload) end(err error) {
 	if failure, ok := errors.AsType[*exchange.Error](err); ok {
 		call.abort(http2.ErrCodeCancel, failure)
 	}
-	call.headUntil = sooner(l.eng.until(call.x.Timeouts.Head), call.deadline)
+	call.headUntil = codec.Sooner(l.eng.After(call.x.Timeouts.Head), call.deadline)
 	wake(call.readable)
 	l.flush()
 }
@@ -115,7 +116,7 @@ func (u *upload) send() error {
 		}
 	}
 	if req.ContentLength >= 0 && left != 0 {
-		return &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultGateway, Wrote: true, Err: errBodyLength}
+		return &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultGateway, Wrote: true, Err: codec.ErrBodyLength}
 	}
 	u.whole = u.keeps && req.Body.Trailer() == nil
 	if trailer := call.trailerOf(req); trailer != nil {
@@ -126,7 +127,7 @@ func (u *upload) send() error {
 
 // sendWhole sends a body that is there completely. It is not pulled, so that it can be
 // sent again, also after an answer such as 503.
-func (call *call) sendWhole(data []byte, idle time.Duration) error {
+func (call *upstreamRequest) sendWhole(data []byte, idle time.Duration) error {
 	trailer := call.trailerOf(&call.x.Request)
 	if err := call.send(data, trailer == nil, true, idle); err != nil || trailer == nil {
 		return err
@@ -135,7 +136,7 @@ func (call *call) sendWhole(data []byte, idle time.Duration) error {
 }
 
 // sendTrailer ends the request with a trailer section.
-func (call *call) sendTrailer(trailer *exchange.Fields) error {
+func (call *upstreamRequest) sendTrailer(trailer *exchange.Fields) error {
 	call.encoded, _ = appendFields(call.encoded[:0], trailer)
 	l := call.l
 	l.mu.Lock()
@@ -163,7 +164,7 @@ func (u *upload) answer() {
 
 // dropKept drops the kept part of a body, unless it is small. The response may last for
 // hours.
-func (call *call) dropKept() {
+func (call *upstreamRequest) dropKept() {
 	if cap(call.kept) > maxFrame {
 		call.kept = nil
 	}

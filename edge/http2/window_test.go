@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -47,7 +48,7 @@ func (r *raw) shutWindow() {
 func TestEndWithNegativeWindow(t *testing.T) {
 	t.Run("response", func(t *testing.T) {
 		body := &paused{end: make(chan struct{})}
-		r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+		r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 			x.Response.Status, x.Response.ContentLength, x.Response.Body = 200, -1, body
 		}}})
 		client := dialRaw(t, r.address)
@@ -62,7 +63,7 @@ func TestEndWithNegativeWindow(t *testing.T) {
 		}
 	})
 	t.Run("request", func(t *testing.T) {
-		transport, listener := newTransport(t, TransportOptions{})
+		transport, listener := newTransport(t, codec.TransportOptions{})
 		body := &paused{end: make(chan struct{})}
 		done := make(chan error, 1)
 		go func() {
@@ -91,7 +92,7 @@ func TestSlowReadersDelayNobodyElse(t *testing.T) {
 	address := newOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, strings.Repeat("x", 1<<20))
 	}))
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), MaxConns: 1, MaxStreamsPerConn: streams, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), MaxConns: 1, MaxStreamsPerConn: streams, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +107,7 @@ func TestSlowReadersDelayNobodyElse(t *testing.T) {
 	}
 	await(t, "full windows", func() bool {
 		for _, x := range slow {
-			if c := x.Response.Body.(*call); c.unread() < c.l.startWindow() {
+			if c := x.Response.Body.(*upstreamRequest); c.unread() < c.l.startWindow() {
 				return false
 			}
 		}
@@ -134,7 +135,7 @@ func (st *stream) unread() int64 {
 // endpoint that takes no more of some uploads holds up no other request.
 func TestStalledUploadsDelayNobodyElse(t *testing.T) {
 	h := newHold()
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		if x.Request.Path == "/held" {
 			h.Serve(x)
 			return
@@ -176,7 +177,7 @@ func TestWindowGrowsForQuickReaders(t *testing.T) {
 	address := newOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, strings.Repeat("x", 8<<20))
 	}))
-	transport, err := NewTransport(TransportOptions{Address: address, Engine: runEngine(t), StreamWindow: 256 << 10, ConnectTimeout: time.Minute})
+	transport, err := NewTransport(codec.TransportOptions{Address: address, Engine: runEngine(t), StreamWindow: 256 << 10, ConnectTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +194,7 @@ func TestWindowGrowsForQuickReaders(t *testing.T) {
 			}
 			break
 		}
-		most = max(most, x.Response.Body.(*call).window)
+		most = max(most, x.Response.Body.(*upstreamRequest).window)
 	}
 	if most != 256<<10 {
 		t.Errorf("the window grew to %d bytes", most)
@@ -204,8 +205,8 @@ func TestWindowGrowsForQuickReaders(t *testing.T) {
 // TestShortMemory: where many bodies wait to be pulled, new connections may send
 // little ahead.
 func TestShortMemory(t *testing.T) {
-	r := newRig(t, Options{Handler: handler{serve: echo}})
-	r.engine.held.Store(heldMost + 1)
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: echo}})
+	r.engine.Buffered.Store(heldMost + 1)
 	client := dialRaw(t, r.address)
 	client.headers(1, false, post()...)
 	client.check(client.framer.WriteData(1, false, make([]byte, shortWindow)))
@@ -229,7 +230,7 @@ func TestShortMemory(t *testing.T) {
 	if got := client.response(1); len(got.body) != sent {
 		t.Errorf("%d bytes came back", len(got.body))
 	}
-	if held := r.engine.held.Load(); held != heldMost+1 {
+	if held := r.engine.Buffered.Load(); held != heldMost+1 {
 		t.Errorf("%d bytes are held", held-heldMost-1)
 	}
 }
@@ -238,7 +239,7 @@ func TestShortMemory(t *testing.T) {
 // not use them any more.
 func TestMemoryIsVeryShort(t *testing.T) {
 	release := make(chan struct{})
-	r := newRig(t, Options{Handler: handler{serve: func(x *exchange.Exchange) {
+	r := newRig(t, codec.ServerOptions{Handler: handler{serve: func(x *exchange.Exchange) {
 		<-release
 		echo(x)
 	}}})
@@ -249,7 +250,7 @@ func TestMemoryIsVeryShort(t *testing.T) {
 	}
 	greedy.sync()
 	modest.sync()
-	r.engine.held.Add(2 * heldMost)
+	r.engine.Buffered.Add(2 * heldMost)
 	for id := uint32(3); id < 13; id += 2 {
 		greedy.headers(id, false, post()...)
 		greedy.check(greedy.framer.WriteData(id, false, make([]byte, maxFrame)))

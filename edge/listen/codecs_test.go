@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
 )
@@ -14,18 +15,17 @@ import (
 // TLS and without.
 func TestBothProtocolsOnOnePort(t *testing.T) {
 	a := newAuthority(t)
-	engine1, engine2 := http1.NewEngine(), http2.NewEngine()
+	engine := codec.NewEngine()
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { _ = engine1.Run(ctx) })
-	running.Go(func() { _ = engine2.Run(ctx) })
+	running.Go(func() { _ = engine.Run(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
 	for _, secure := range []bool{false, true} {
-		server1, err := http1.NewServer(http1.Options{Handler: ok{}, Engine: engine1})
+		server1, err := http1.NewServer(codec.ServerOptions{Handler: ok{}, Engine: engine})
 		if err != nil {
 			t.Fatal(err)
 		}
-		server2, err := http2.NewServer(http2.Options{Handler: ok{}, Engine: engine2})
+		server2, err := http2.NewServer(codec.ServerOptions{Handler: ok{}, Engine: engine})
 		if err != nil {
 			t.Fatal(err)
 		}

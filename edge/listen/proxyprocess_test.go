@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/http1"
 )
@@ -68,13 +69,13 @@ func ready(address net.Addr) {
 
 func runOwn(origin string, pair certs.Pair) error {
 	discard := slog.New(slog.DiscardHandler)
-	engine := http1.NewEngine()
+	engine := codec.NewEngine()
 	go func() { _ = engine.Run(context.Background()) }()
-	transport, err := http1.NewTransport(http1.TransportOptions{Address: origin, Engine: engine})
+	transport, err := http1.NewTransport(codec.TransportOptions{Address: origin, Engine: engine})
 	if err != nil {
 		return err
 	}
-	server, err := http1.NewServer(http1.Options{Handler: onward{transport}, Engine: engine})
+	server, err := http1.NewServer(codec.ServerOptions{Handler: onward{transport}, Engine: engine})
 	if err != nil {
 		return err
 	}

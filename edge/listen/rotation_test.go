@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/http1"
 )
@@ -31,8 +32,8 @@ func (ok) Done(*exchange.Exchange, error) {}
 func TestCertificatesChangeUnderLoad(t *testing.T) {
 	const changes = 20
 	a, dir := newAuthority(t), t.TempDir()
-	engine := http1.NewEngine()
-	server, err := http1.NewServer(http1.Options{Handler: ok{}, Engine: engine})
+	engine := codec.NewEngine()
+	server, err := http1.NewServer(codec.ServerOptions{Handler: ok{}, Engine: engine})
 	if err != nil {
 		t.Fatal(err)
 	}

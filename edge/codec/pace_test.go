@@ -1,28 +1,28 @@
-package exchange_test
+package codec_test
 
 import (
 	"testing"
 	"time"
 
-	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 func TestPace(t *testing.T) {
 	const idle, rate = 30 * time.Second, 240
 	for _, test := range []struct {
 		name  string
-		pace  exchange.Pace
+		pace  codec.Pace
 		each  time.Duration // between two pieces
 		bytes int           // of a piece
 		lasts time.Duration // 0: for ever
 	}{
-		{"at the rate", exchange.Pace{Idle: idle, Rate: rate}, time.Second, rate, 0},
-		{"in large pieces", exchange.Pace{Idle: idle, Rate: rate}, 29 * time.Second, 29 * rate, 0},
-		{"at half the rate", exchange.Pace{Idle: idle, Rate: rate}, time.Second, rate / 2, 60 * time.Second},
-		{"by single bytes", exchange.Pace{Idle: idle, Rate: rate}, 10 * time.Second, 1, 30 * time.Second},
-		{"silent", exchange.Pace{Idle: idle, Rate: rate}, time.Hour, 1 << 20, 30 * time.Second},
-		{"without a rate", exchange.Pace{Idle: idle}, 29 * time.Second, 1, 0},
-		{"without a bound", exchange.Pace{Rate: rate}, 24 * time.Hour, 1, 0},
+		{"at the rate", codec.Pace{Idle: idle, Rate: rate}, time.Second, rate, 0},
+		{"in large pieces", codec.Pace{Idle: idle, Rate: rate}, 29 * time.Second, 29 * rate, 0},
+		{"at half the rate", codec.Pace{Idle: idle, Rate: rate}, time.Second, rate / 2, 60 * time.Second},
+		{"by single bytes", codec.Pace{Idle: idle, Rate: rate}, 10 * time.Second, 1, 30 * time.Second},
+		{"silent", codec.Pace{Idle: idle, Rate: rate}, time.Hour, 1 << 20, 30 * time.Second},
+		{"without a rate", codec.Pace{Idle: idle}, 29 * time.Second, 1, 0},
+		{"without a bound", codec.Pace{Rate: rate}, 24 * time.Hour, 1, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			lasted := time.Duration(0)
@@ -43,7 +43,7 @@ func TestPace(t *testing.T) {
 		})
 	}
 	// What was sent quickly is no credit for silence later.
-	pace := exchange.Pace{Idle: idle, Rate: rate}
+	pace := codec.Pace{Idle: idle, Rate: rate}
 	pace.Received(1<<30, 0)
 	if left := pace.Left(); left != idle {
 		t.Errorf("%v left after a quick beginning", left)

@@ -1,4 +1,4 @@
-package exchange
+package codec
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/grayfed/grayfed/edge/exchange"
 )
 
 // An endpoint that takes connections and never shakes hands is given up after
@@ -23,12 +25,12 @@ func TestHandshakeTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = listener.Close() }()
-	d := Dialer{
-		Address: listener.Addr().String(), Connect: new(net.Dialer).DialContext,
+	d := TransportOptions{
+		Address: listener.Addr().String(), Dial: new(net.Dialer).DialContext,
 		TLS: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // it never comes to a certificate
 	}
-	_, failure := d.DialFor(&Exchange{Timeouts: Timeouts{Connect: time.Hour, TLS: 50 * time.Millisecond}})
-	if failure == nil || !failure.Timeout || failure.Wrote || failure.Phase != PhaseConnect || failure.Fault != FaultUpstream {
+	_, failure := d.ConnectFor(&exchange.Exchange{Timeouts: exchange.Timeouts{Connect: time.Hour, TLS: 50 * time.Millisecond}})
+	if failure == nil || !failure.Timeout || failure.Wrote || failure.Phase != exchange.PhaseConnect || failure.Fault != exchange.FaultUpstream {
 		t.Errorf("%+v", failure)
 	}
 }
@@ -37,18 +39,18 @@ func TestHandshakeTimeout(t *testing.T) {
 func TestDialFailures(t *testing.T) {
 	for _, c := range []struct {
 		err     error
-		fault   Fault
+		fault   exchange.Fault
 		timeout bool
 	}{
-		{syscall.ECONNREFUSED, FaultUpstream, false},
-		{context.DeadlineExceeded, FaultUpstream, true},
-		{syscall.EMFILE, FaultGateway, false},
-		{syscall.EADDRNOTAVAIL, FaultGateway, false},
+		{syscall.ECONNREFUSED, exchange.FaultUpstream, false},
+		{context.DeadlineExceeded, exchange.FaultUpstream, true},
+		{syscall.EMFILE, exchange.FaultGateway, false},
+		{syscall.EADDRNOTAVAIL, exchange.FaultGateway, false},
 	} {
-		d := Dialer{Address: "192.0.2.1:80", Timeout: time.Hour, Connect: func(context.Context, string, string) (net.Conn, error) {
+		d := TransportOptions{Address: "192.0.2.1:80", ConnectTimeout: time.Hour, Dial: func(context.Context, string, string) (net.Conn, error) {
 			return nil, &net.OpError{Op: "dial", Err: c.err}
 		}}
-		_, failure := d.DialFor(&Exchange{})
+		_, failure := d.ConnectFor(&exchange.Exchange{})
 		if failure == nil || failure.Fault != c.fault || failure.Timeout != c.timeout || failure.Wrote || !strings.Contains(failure.Error(), "192.0.2.1:80") {
 			t.Errorf("%v: %+v", c.err, failure)
 		}
@@ -57,15 +59,15 @@ func TestDialFailures(t *testing.T) {
 
 // TestDialIsCancelled: connecting ends with the exchange, for its cause.
 func TestDialIsCancelled(t *testing.T) {
-	for cause, fault := range map[error]Fault{ErrClientGone: FaultClient, ErrZoneLost: FaultGateway} {
-		var x Exchange
-		d := Dialer{Timeout: time.Hour, Connect: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	for cause, fault := range map[error]exchange.Fault{exchange.ErrClientGone: exchange.FaultClient, exchange.ErrZoneLost: exchange.FaultGateway} {
+		var x exchange.Exchange
+		d := TransportOptions{ConnectTimeout: time.Hour, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			x.Cancel(cause)
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
 		for range 2 { // while it connects, and before
-			if _, failure := d.DialFor(&x); failure == nil || failure.Fault != fault || failure.Err != cause || failure.Wrote { //nolint:errorlint // the cause itself
+			if _, failure := d.ConnectFor(&x); failure == nil || failure.Fault != fault || failure.Err != cause || failure.Wrote { //nolint:errorlint // the cause itself
 				t.Errorf("%v: %+v", cause, failure)
 			}
 		}
@@ -105,15 +107,15 @@ func TestDialAgreesOnAProtocol(t *testing.T) {
 			_, _ = server.Read(make([]byte, 1)) // until the other side closes
 			_ = theirs.Close()
 		}()
-		d := Dialer{
-			Timeout: time.Minute, Protocol: c.offered, TLS: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // who it is does not matter here
-			Connect: func(context.Context, string, string) (net.Conn, error) { return ours, nil },
+		d := TransportOptions{
+			TLS:  &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // who it is does not matter here
+			Dial: func(context.Context, string, string) (net.Conn, error) { return ours, nil },
 		}
 		if c.offered != "" {
 			d.TLS.NextProtos = []string{c.offered}
 		}
-		conn, failure := d.DialFor(&Exchange{})
-		if (failure == nil) != c.ok || failure != nil && failure.Fault != FaultUpstream {
+		conn, failure := d.Connect(context.Background(), time.Minute, 0, c.offered)
+		if (failure == nil) != c.ok || failure != nil && failure.Fault != exchange.FaultUpstream {
 			t.Errorf("%+v: %+v", c, failure)
 		}
 		if conn != nil {
