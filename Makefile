@@ -1,10 +1,10 @@
-# grayfed. `make demo` shows it, `make test` proves it; `make help` lists the rest.
+# `make demo` runs three zones, `make test` runs all tests, `make help` lists the other targets.
 
 # 1.26.8 and older have a remotely crashable HTTP/2 server.
 export GOTOOLCHAIN := go1.26.11
 export CGO_ENABLED := 0
 
-# := has git asked once, however often it is used.
+# The second assignment makes git run only once.
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 VERSION    := $(VERSION)
 BIN        := bin/grayfed
@@ -50,15 +50,15 @@ release-check: release ## Build the release a second time, in another folder, an
 	rm -rf .cache/release
 
 .PHONY: demo
-demo: build ## Run three zones on this machine (DEMO_FLAGS='--for 30s' ends by itself)
+demo: build ## Run three zones on this machine (DEMO_FLAGS='--for 30s' stops after 30 s)
 	$(BIN) dev $(DEMO_FLAGS)
 
 .PHONY: consul
-consul: ## Fetch the Consul agent that the tests and the lab run, unless there is one
+consul: ## Fetch the Consul agent that the tests and the lab run, unless it is installed
 	deploy/consul/fetch.sh
 
 .PHONY: grpcurl
-grpcurl: # what the tests call gRPC services with, as readers of the documentation do
+grpcurl: # the gRPC client that the documentation and its tests use
 	@command -v grpcurl >/dev/null || go build -trimpath -ldflags '-s -w' -modfile=.tools/grpcurl.mod -o .cache/grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl
 
 .PHONY: lab
@@ -66,21 +66,21 @@ lab: build consul nets ## Run three zones in network namespaces, with Consul, as
 	$(BIN) dev --namespaces $(LAB_FLAGS)
 
 .PHONY: nets
-nets: # what namespaces and links between them are made with
+nets: # tools that create network namespaces and links
 	@command -v ip >/dev/null && command -v nft >/dev/null || { apt-get update -qq && apt-get install -y -qq iproute2 nftables; }
 
 .PHONY: containers
-containers: # what the tests of deploy run
+containers: # programs for the tests of deploy
 	@command -v runc >/dev/null && command -v systemd-nspawn >/dev/null && command -v openssl >/dev/null && command -v curl >/dev/null || \
 		{ apt-get update -qq && apt-get install -y -qq runc systemd-container openssl curl; }
 
 .PHONY: balancers
-balancers: # what the tests of deploy/loadbalancer run
-	@cmd/peerbench/install.sh haproxy nginx nginx-stream
+balancers: # programs for the tests of deploy/loadbalancer and cmd/peerbench
+	@cmd/peerbench/install.sh haproxy nginx nginx-stream wrk
 
 # Debian's package would also install a server and start it.
 .PHONY: promtool
-promtool: # what checks the alerts of deploy/prometheus
+promtool: # checks the alerts of deploy/prometheus
 	@command -v promtool >/dev/null || [ -x .cache/promtool ] || { apt-get update -qq && rm -rf .cache/prometheus && \
 		mkdir -p .cache/prometheus && cd .cache/prometheus && apt-get -o APT::Sandbox::User=root download -qq prometheus && \
 		dpkg-deb -x prometheus_*.deb . && mv usr/bin/promtool .. && cd .. && rm -r prometheus; }
@@ -110,15 +110,15 @@ fuzz: ## Run every fuzz target for FUZZTIME each
 	done
 
 .PHONY: bench
-bench: ## Run the micro benchmarks (BENCH=name narrows)
+bench: ## Run the micro benchmarks (BENCH=regexp selects some)
 	go test -run '^$$' -bench '$(BENCH)' -benchmem $(PACKAGES)
 
 .PHONY: simulate
-simulate: ## Count what users notice of everyday troubles, beside models of Envoy and HAProxy (simulated, 2 minutes)
+simulate: ## Simulate everyday failures and compare with models of Envoy and HAProxy (2 minutes)
 	go test -v -count 1 -run '^TestTroubles$$' ./edge/ -soak
 
 .PHONY: soak
-soak: ## Run the long forms, about 4 hours: gRPC, reloads, large bodies, bursts, overload, and both codecs (SOAK=10: ten times as much of these)
+soak: ## Run the long tests, about 4 hours: gRPC, reloads, large bodies, bursts, overload, and both codecs (SOAK=10: ten times as long for the codecs)
 	go test -v -timeout 30m -run '^(TestGRPCInterop|TestConfigurationsChangeUnderLoad|TestLargeBodiesPass|TestBodiesThatMoveAreNotCut|TestBurst|TestSlowBodiesLeaveRoom|TestOverloadedEdge)$$' ./edge/ -soak
 	go test -v -timeout 0 -run '^TestModel' ./edge/http1 ./edge/http2 -sequences $(SOAK)0000000
 	go test -v -timeout 0 -run '^TestStress$$' ./edge/exchange -requests $(SOAK)0000000
@@ -128,11 +128,11 @@ rolling: balancers ## Restart all edges 20 times behind HAProxy, under 1,000,000
 	go test -v -count 1 -timeout 0 -run '^TestRollingRestart$$/^alone$$' ./deploy/loadbalancer -restarts 20
 
 .PHONY: failover
-failover: consul nets ## Count wrong DNS answers in 200 faults of Consul and gossip and 200 rolling restarts, as root (30 minutes, alone on the machine)
+failover: consul nets ## Count wrong DNS answers in 200 faults of Consul and gossip and 200 rolling restarts, as root (30 minutes, needs an idle machine)
 	go test -v -count 1 -timeout 0 -parallel 4 ./deploy/consul -faults 200 -restarts 100
 
 .PHONY: drills
-drills: build consul nets ## Take the figures of the drills in the lab, as root (70 minutes, alone on the machine)
+drills: build consul nets ## Run and measure all drills in the lab, as root (70 minutes, needs an idle machine)
 	@missed=; \
 	run() { $(BIN) drill run "$$@" --target lab --out reports || missed="$$missed $$1"; }; \
 	for name in $$($(BIN) drill list | awk 'NR > 1 {print $$1}'); do run $$name; done; \
@@ -140,7 +140,7 @@ drills: build consul nets ## Take the figures of the drills in the lab, as root 
 	if [ -n "$$missed" ]; then echo "missed:$$missed"; exit 1; fi
 
 .PHONY: peerbench
-peerbench: build ## Measure beside nginx, haproxy, caddy and net/http (PEERBENCH_FLAGS='-rounds 3')
+peerbench: build ## Compare CPU and memory with nginx, HAProxy, Caddy and net/http (PEERBENCH_FLAGS='-rounds 3')
 	cmd/peerbench/install.sh
 	go build -trimpath -o bin/peerbench ./cmd/peerbench
 	@set -e; for mode in load tls h2 routes idle; do bin/peerbench -mode $$mode $(PEERBENCH_FLAGS); done
@@ -151,5 +151,5 @@ fedbench: build ## Measure the federation: registration, a zone's death, 100,000
 	@set -e; for mode in register kill instances; do bin/peerbench -mode $$mode $(PEERBENCH_FLAGS); done
 
 .PHONY: clean
-clean: ## Remove what the targets made
+clean: ## Remove binaries and reports
 	rm -rf bin reports

@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 )
 
-// fakeEtcd listens where it is told to, and no more.
+// fakeEtcd only accepts connections.
 func fakeEtcd(args []string) error {
 	listener, err := net.Listen("tcp", args[3])
 	if err != nil {
@@ -31,9 +31,8 @@ func fakeEtcd(args []string) error {
 	}
 }
 
-// fakeGrayfed does as much of an edge's work as the benchmark checks for. What
-// is registered with one is seen by all that have their documents in the same
-// folder, for it is kept there.
+// fakeGrayfed does as much of an edge's work as the benchmark checks for. Edges with
+// the same working directory share their registrations through files.
 type fakeGrayfed struct {
 	dir   string
 	zone  string
@@ -45,8 +44,7 @@ type fakeGrayfed struct {
 
 // fakeInstance is the file of one registration.
 type fakeInstance struct {
-	registration
-	Service string
+	Service, Zone, Address, Version string
 }
 
 func fakeEdge(args []string) error {
@@ -62,7 +60,7 @@ func fakeEdge(args []string) error {
 		return fmt.Errorf("%d addresses in edge.yaml", len(addresses))
 	}
 	f := &fakeGrayfed{
-		dir:   filepath.Join(filepath.Dir(setting(`documents: "(.*)"`)), "registered"),
+		dir:   "registered",
 		zone:  setting(`(?m)^zone: (\S+)$`),
 		edges: 1 + strings.Count(setting(`peers: \[(.*)\]`), `"`)/2,
 		log:   strings.Contains(string(config), "access: true"),
@@ -72,10 +70,9 @@ func fakeEdge(args []string) error {
 	}
 	admin := http.NewServeMux()
 	admin.HandleFunc("PUT /v1/services/{service}/instances/{id}", f.put)
-	admin.HandleFunc("GET /v1/services/{service}/instances", f.list)
 	admin.HandleFunc("GET /v1/services", f.sum)
 	admin.HandleFunc("GET /v1/federation", func(w http.ResponseWriter, _ *http.Request) {
-		edge := map[string]string{"status": edgeAlive}
+		edge := map[string]string{"status": "alive"}
 		answerJSON(w, map[string]any{"edges": slices.Repeat([]any{edge}, f.edges)})
 	})
 	admin.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { answerJSON(w, "ready") })
@@ -99,7 +96,7 @@ func answerJSON(w http.ResponseWriter, value any) { _ = json.NewEncoder(w).Encod
 
 func (f *fakeGrayfed) put(w http.ResponseWriter, r *http.Request) {
 	instance := fakeInstance{Service: r.PathValue("service")}
-	if err := json.NewDecoder(r.Body).Decode(&instance.registration); err != nil {
+	if err := json.NewDecoder(r.Body).Decode(&instance); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
@@ -113,7 +110,9 @@ func (f *fakeGrayfed) put(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
 	}
+	answerJSON(w, struct{}{})
 }
 
 // registered are the instances of a service, those of this zone first.
@@ -135,13 +134,8 @@ func (f *fakeGrayfed) registered(service string) (here []fakeInstance) {
 	return append(here, elsewhere...)
 }
 
-func (f *fakeGrayfed) list(w http.ResponseWriter, r *http.Request) {
-	usable := map[string]bool{"usable": true}
-	answerJSON(w, map[string]any{"instances": slices.Repeat([]any{usable}, len(f.registered(r.PathValue("service"))))})
-}
-
 func (f *fakeGrayfed) sum(w http.ResponseWriter, _ *http.Request) {
-	answerJSON(w, map[string]any{"services": []any{map[string]int{"instances": len(f.registered("*"))}}})
+	answerJSON(w, map[string]any{"services": []any{map[string]int{"usable": len(f.registered("*"))}}})
 }
 
 func (f *fakeGrayfed) data() http.Handler {

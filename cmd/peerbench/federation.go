@@ -2,160 +2,137 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
-	"net/netip"
-	"os"
-	"path/filepath"
-	"sync"
+	"slices"
+	"strconv"
 	"time"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/federation"
 )
 
-const (
-	callTimeout = 10 * time.Second
-	edgeAlive   = "alive" // an edge's status in GET /v1/federation
-)
+// benchService is the only service that has a release.
+const benchService = "user-service"
 
-// threeZones are the places of a benchmarked federation: two zones of one
-// region, and one of another.
-func threeZones() []place {
-	return []place{{"az1", "east"}, {"az2", "east"}, {"az3", "south"}}
+type location struct{ Zone, Region string }
+
+var threeZones = []location{{"az1", "east"}, {"az2", "east"}, {"az3", "south"}}
+
+// route is a Route document.
+type route struct{ Name, Path, Service string }
+
+var oneRoute = []route{{Name: "api-v1-users", Path: pathPrefix + "**", Service: benchService}}
+
+func serviceName(n int) string { return "s" + strconv.Itoa(n) }
+
+// serviceRoutes returns one route to each of count services.
+func serviceRoutes(count int) (routes []route) {
+	for n := range count {
+		name := serviceName(n)
+		routes = append(routes, route{Name: name, Path: "/" + name + "/**", Service: name})
+	}
+	return routes
 }
 
-// member is one edge of a federation.
-type member struct {
-	*child
-	grayfedEdge
-	config string
+// edge is an edge's process, and the data for the template of its edge.yaml.
+type edge struct {
+	*process
+	target
+	location
+	Admin, Gossip, Etcd string
+	Peers               []string
+	AccessLog           bool
+	api                 *api.Client
 }
 
-// federation is an etcd and edges on it that know each other.
-type federation struct {
-	bench  *bench
-	dir    string
-	etcd   *child
-	edges  []*member
-	others []*child // ended before the edges
-	client *http.Client
-}
-
-// startFederation starts an etcd and an edge in each of the places, and waits
-// until all are ready and alive to each other.
-func (b *bench) startFederation(ctx context.Context, places []place, documents grayfedDocuments) (_ *federation, err error) {
-	dir, err := os.MkdirTemp(b.dir, "federation-")
+// startFederation starts etcd and one edge per zone. It waits until all edges are ready and
+// see each other.
+func (b *bench) startFederation(ctx context.Context, g *group, zones []location, s setup) (etcd *process, edges []*edge, err error) {
+	count := len(zones)
+	addresses, err := freeAddresses(3*count + 2)
 	if err != nil {
-		return nil, fmt.Errorf("make a folder for the federation: %w", err)
+		return nil, nil, err
 	}
-	ports, err := freePorts(2 + 3*len(places))
+	gossip, data, admin, store := addresses[:count], addresses[count:], addresses[2*count:], addresses[3*count:]
+	documents := map[string]any{"Service": benchService, "Stable": stableRelease, "Tag": canaryRelease, "Routes": s.routes}
+	if err := g.render("documents.yaml", "grayfed-documents.yaml", documents); err != nil {
+		return nil, nil, err
+	}
+	etcd, err = g.start("etcd", b.programs[peerGrayfed], "dev-etcd", "--data-dir", g.path("etcd"), "--client", store[0], "--peer", store[1])
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	f := &federation{bench: b, dir: dir, client: &http.Client{
-		Timeout:   callTimeout,
-		Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true},
-	}}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, f.end())
+	if err := etcd.awaitListener(ctx, store[0]); err != nil {
+		return nil, nil, err
+	}
+	for n, zone := range zones {
+		e := &edge{
+			target: target{s.protocol, b.cert, data[n]}, location: zone, AccessLog: s.accessLog,
+			Admin: admin[n], Gossip: gossip[n], Etcd: store[0], Peers: slices.Concat(gossip[:n], gossip[n+1:]),
 		}
-	}()
-	shared := filepath.Join(dir, "documents.yaml")
-	if err := renderTo(shared, "grayfed-documents.yaml.tmpl", documents); err != nil {
-		return nil, err
-	}
-	if f.etcd, err = b.startEtcd(ctx, dir, ports[0], ports[1]); err != nil {
-		return nil, err
-	}
-	gossip := make([]netip.AddrPort, len(places))
-	for n := range places {
-		gossip[n] = ports[2+3*n]
-	}
-	for n, at := range places {
-		peers := append(append([]netip.AddrPort{}, gossip[:n]...), gossip[n+1:]...)
-		m := &member{config: filepath.Join(dir, at.Zone+".yaml"), grayfedEdge: grayfedEdge{
-			place: at, Listen: ports[3+3*n], Admin: ports[4+3*n], Gossip: gossip[n], Etcd: ports[0], Peers: peers,
-			DataDir: filepath.Join(dir, at.Zone), Documents: shared,
-		}}
-		if err := renderTo(m.config, "grayfed-edge.yaml.tmpl", m.grayfedEdge); err != nil {
-			return nil, err
+		if err := g.render(e.Zone+".yaml", "grayfed-edge.yaml", e); err != nil {
+			return nil, nil, err
 		}
-		if m.child, err = b.startEdge(at.Zone+"-edge", dir, m.config); err != nil {
-			return nil, err
+		if err := b.startEdge(g, e); err != nil {
+			return nil, nil, err
 		}
-		f.edges = append(f.edges, m)
+		edges = append(edges, e)
 	}
-	for _, m := range f.edges {
-		if err := waitFor(ctx, grayfedReady, m.child, func() error { return f.joined(ctx, m) }); err != nil {
-			return nil, err
-		}
-	}
-	return f, nil
+	return etcd, edges, awaitAll(ctx, edges, func(e *edge) error { return e.joined(ctx, count) })
 }
 
-// joined reports what keeps an edge from being ready with all others alive.
-func (f *federation) joined(ctx context.Context, m *member) error {
-	var status any
-	if err := getJSON(ctx, f.client, m.api("/readyz"), &status); err != nil {
+// startEdge starts the edge's process and does not wait for it.
+func (b *bench) startEdge(g *group, e *edge) (err error) {
+	if e.api, err = api.NewClient(api.ClientOptions{URL: "http://" + e.Admin}); err != nil {
 		return err
 	}
-	var seen struct {
-		Edges []struct {
-			Status string `json:"status"`
-		} `json:"edges"`
-	}
-	if err := getJSON(ctx, f.client, m.api("/v1/federation"), &seen); err != nil {
-		return err
-	}
-	alive := 0
-	for _, edge := range seen.Edges {
-		if edge.Status == edgeAlive {
-			alive++
+	e.process, err = g.start(e.Zone+"-edge", b.programs[peerGrayfed], "edge", "-c", g.path(e.Zone+".yaml"))
+	return err
+}
+
+// awaitAll waits until check passes for every edge.
+func awaitAll(ctx context.Context, edges []*edge, check func(*edge) error) error {
+	for _, e := range edges {
+		if err := e.await(ctx, func() error { return check(e) }); err != nil {
+			return err
 		}
-	}
-	if alive != len(f.edges) {
-		return fmt.Errorf("%s's edge sees %d of %d edges alive", m.Zone, alive, len(f.edges))
 	}
 	return nil
 }
 
-func (m *member) api(path string) string { return "http://" + m.Admin.String() + path }
-
-// registrar registers with one edge.
-func (f *federation) registrar(m *member) *registrar {
-	return &registrar{admin: m.Admin, client: f.client}
+// joined returns an error unless the edge is ready and sees count edges alive.
+func (e *edge) joined(ctx context.Context, count int) error {
+	view, err := e.api.Federation(ctx)
+	if err != nil {
+		return err
+	}
+	if alive := slices.DeleteFunc(view.Edges, func(other api.Edge) bool { return other.Status != "alive" }); len(alive) != count {
+		return fmt.Errorf("%s sees %d of %d edges alive", e.name, len(alive), count)
+	}
+	return e.api.Ready(ctx)
 }
 
-// alive reports the first edge, or the etcd, that ended by itself.
-func (f *federation) alive() error {
-	err := f.etcd.alive()
-	for _, m := range f.edges {
-		err = errors.Join(err, m.alive())
+// knows returns an error unless the edge knows count usable instances.
+func (e *edge) knows(ctx context.Context, count int) error {
+	list, err := e.api.Services(ctx)
+	if err != nil {
+		return err
 	}
+	usable := 0
+	for _, service := range list.Services {
+		usable += service.Usable
+	}
+	if usable != count {
+		return fmt.Errorf("%s can use %d of %d instances", e.name, usable, count)
+	}
+	return nil
+}
+
+// register registers an instance in the edge's zone. Its TTL outlasts the measurement, so
+// it needs no heartbeats.
+func (e *edge) register(ctx context.Context, service, id, address, version string) error {
+	_, err := e.api.Register(ctx, federation.Key{Service: service, ID: id}, api.Registration{
+		Cluster: e.Zone, Zone: e.Zone, Region: e.Region, Address: address, Version: version, TTL: new(federation.Duration(time.Hour)),
+	}, api.WriteOptions{})
 	return err
-}
-
-// end ends everything, the edges before their etcd.
-func (f *federation) end() error {
-	edges := make([]*child, len(f.edges))
-	for n, m := range f.edges {
-		edges[n] = m.child
-	}
-	err := errors.Join(endAll(f.others), endAll(edges))
-	if f.etcd != nil {
-		err = errors.Join(err, f.etcd.end())
-	}
-	f.client.CloseIdleConnections()
-	return err
-}
-
-// endAll ends children at the same time.
-func endAll(list []*child) error {
-	failed := make([]error, len(list))
-	var done sync.WaitGroup
-	for n, p := range list {
-		done.Go(func() { failed[n] = p.end() })
-	}
-	done.Wait()
-	return errors.Join(failed...)
 }

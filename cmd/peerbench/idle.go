@@ -5,161 +5,115 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"time"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
-	// idlePerSource keeps well below the ephemeral ports one source address
-	// has towards one destination.
+	// idlePerSource is well below the number of ephemeral ports of one source address.
 	idlePerSource = 5000
-	// idleSettle lets a proxy give back what serving the connections' first
-	// requests took, before its memory is read; it is not a limit.
-	idleSettle = 5 * time.Second
-	// Goals of grayfed's, in bytes.
-	idleEdgeGoal  = 40e6  // RssAnon of an edge that nobody is connected to
-	idlePlainGoal = 100e6 // RssAnon that the idle connections add
-	idleTLSGoal   = 400e6 // the same over TLS
+
+	// The goals are megabytes of RssAnon.
+	idleEdgeGoal  = 40  // an edge without connections
+	idlePlainGoal = 100 // added by the idle connections
+	idleTLSGoal   = 400 // the same over TLS
 )
 
-// idleRow is one proxy of mode idle.
-type idleRow struct {
-	Name        string `json:"name"`
-	Protocol    string `json:"protocol"`
-	Connections int    `json:"connections"` // that answered, and were open at the end
-	Before      memory `json:"before"`
-	After       memory `json:"after"`
-	Fault       string `json:"fault,omitempty"`
-}
-
-// idle is the mode of that name: what many idle keep-alive connections cost in
-// memory, of each protocol. Each has had one request answered.
+// idle measures the memory of idle keep-alive connections, and of idle edges.
 func (b *bench) idle(ctx context.Context, r *report) error {
-	for _, speaks := range []protocol{{}, {TLS: true}, {TLS: true, HTTP2: true}} {
-		nginx := func(ctx context.Context) (*proxy, error) { return b.startNginx(ctx, speaks, false) }
-		grayfed := func(ctx context.Context) (*proxy, error) { return b.startGrayfed(ctx, speaks, false, plainRoutes()) }
-		for _, c := range []contestant{
-			{name: "nginx", peer: peerNginx, start: nginx},
-			{name: "grayfed", peer: peerGrayfed, start: grayfed},
-		} {
-			if !b.settings.wants(c.peer) {
-				continue
-			}
-			b.say("%s: opening %d connections of %s", c.name, b.settings.Idle, speaks)
-			row, err := b.measureIdle(ctx, c)
+	r.note("MB of 1,000,000 bytes, summed over the proxy's processes; each connection has served one request")
+	t := r.table("protocol", "idle", "RssAnon before", "after", "added", "RSS before", "after", "added", "processes")
+	for _, p := range []protocol{{}, {TLS: true}, {TLS: true, HTTP2: true}} {
+		for _, peer := range b.peers() {
+			b.logf("%s: opening %d connections of %s", peer, b.Idle, p)
+			var before, after memory
+			err := b.inGroup(func(g *group) (err error) {
+				before, after, err = b.measureIdle(ctx, g, defaultSetup(peer, p))
+				return err
+			})
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			row.Name, row.Protocol = c.name, speaks.String()
 			if err != nil {
-				row.Fault = err.Error()
-				b.say("%s: %v", c.name, err)
+				t.add(peer, p.String(), "INVALID")
+				t.Faults = append(t.Faults, fmt.Sprintf("%s, %s: %v", peer, p, err))
+				continue
 			}
-			r.Idle = append(r.Idle, row)
-			if c.peer == peerGrayfed && row.Fault == "" {
-				goal := idlePlainGoal
-				if speaks.TLS {
-					goal = idleTLSGoal
-				}
-				r.judged(fmt.Sprintf("%d idle connections of %s, RssAnon more", row.Connections, speaks),
-					float64(row.After.Anonymous-row.Before.Anonymous)/1e6, goal/1e6, "MB")
+			added, goal := mb(after.Anonymous-before.Anonymous), float64(idlePlainGoal)
+			t.add(peer, p.String(), b.Idle, mb(before.Anonymous), mb(after.Anonymous), added,
+				mb(before.Resident), mb(after.Resident), mb(after.Resident-before.Resident), after.Processes)
+			if p.TLS {
+				goal = idleTLSGoal
+			}
+			if peer == peerGrayfed {
+				r.goal(fmt.Sprintf("%d idle connections of %s, RssAnon added", b.Idle, p), added, goal, "MB")
 			}
 		}
 	}
-	if !b.settings.wants(peerGrayfed) {
+	if !slices.Contains(b.peers(), peerGrayfed) {
 		return nil
 	}
-	return b.idleEdges(ctx, r)
+	return b.inGroup(func(g *group) error { return b.idleEdges(ctx, g, r) })
 }
 
-// idleEdges measures the edges of a federation of three that nobody is
-// connected to.
-func (b *bench) idleEdges(ctx context.Context, r *report) (err error) {
-	b.say("a federation of %d edges, idle", len(threeZones()))
-	f, err := b.startFederation(ctx, threeZones(), releaseDocuments(plainRoutes()))
+// measureIdle returns a proxy's memory without and with the idle connections.
+func (b *bench) measureIdle(ctx context.Context, g *group, s setup) (before, after memory, err error) {
+	p, err := b.startProxy(ctx, g, s)
+	if err != nil {
+		return before, after, err
+	}
+	if before, err = b.settledMemory(ctx, p.process); err != nil {
+		return before, after, err
+	}
+	clients := make([]*client, b.Idle)
+	for n := range clients {
+		clients[n] = &client{target: p.target, dialer: idleDialer(n)}
+		defer clients[n].close()
+		if err := clients[n].expectBody(ctx, pathPrefix+strconv.Itoa(n), ""); err != nil {
+			return before, after, fmt.Errorf("connection %d of %d: %w", n+1, b.Idle, err)
+		}
+	}
+	after, err = b.settledMemory(ctx, p.process)
+	if closed := slices.DeleteFunc(clients, (*client).connected); err == nil && len(closed) > 0 {
+		err = fmt.Errorf("the proxy closed %d of %d idle connections", len(closed), b.Idle)
+	}
+	return before, after, err
+}
+
+// idleDialer returns the dialer for connection number n.
+func idleDialer(n int) net.Dialer {
+	return net.Dialer{
+		LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+n/idlePerSource))},
+		// The kernel then chooses the port at connect, so only the four-tuple must be unique.
+		Control: func(_, _ string, raw syscall.RawConn) (optionErr error) {
+			err := raw.Control(func(fd uintptr) {
+				optionErr = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1)
+			})
+			return errors.Join(err, optionErr)
+		},
+	}
+}
+
+// idleEdges measures the edges of a federation that has no clients.
+func (b *bench) idleEdges(ctx context.Context, g *group, r *report) error {
+	b.logf("an idle federation of three edges")
+	_, edges, err := b.startFederation(ctx, g, threeZones, setup{routes: oneRoute})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.end()) }()
-	f.client.CloseIdleConnections()
-	var most memory
-	for _, m := range f.edges {
-		used, err := b.settled(ctx, m.pid)
+	var anonymous, resident int64
+	for _, e := range edges {
+		e.api.Close()
+		used, err := b.settledMemory(ctx, e.process)
 		if err != nil {
 			return err
 		}
-		most.Anonymous, most.Resident = max(most.Anonymous, used.Anonymous), max(most.Resident, used.Resident)
+		anonymous, resident = max(anonymous, used.Anonymous), max(resident, used.Resident)
 	}
-	if err := f.alive(); err != nil {
-		return err
-	}
-	r.judged("idle edge of three, RssAnon of the largest", float64(most.Anonymous)/1e6, idleEdgeGoal/1e6, "MB")
-	r.figure("idle edge of three, RSS of the largest", float64(most.Resident)/1e6, "MB")
+	r.goal("idle edge of three, RssAnon of the largest", mb(anonymous), idleEdgeGoal, "MB")
+	r.figure("idle edge of three, RSS of the largest", mb(resident), "MB")
 	return nil
-}
-
-func (b *bench) measureIdle(ctx context.Context, c contestant) (r idleRow, err error) {
-	p, err := c.start(ctx)
-	if err != nil {
-		return idleRow{}, err
-	}
-	defer func() {
-		_, stopErr := p.discard()
-		err = errors.Join(err, stopErr)
-	}()
-	check := func() error { return verify(ctx, p.entrance, pathPrefix+"42") }
-	if err := waitFor(ctx, proxyReady, p.root, check); err != nil {
-		return idleRow{}, err
-	}
-	before, err := b.settled(ctx, p.root.pid)
-	if err != nil {
-		return idleRow{}, err
-	}
-	r.Before = before
-
-	conns := make([]net.Conn, 0, b.settings.Idle)
-	defer func() {
-		for _, conn := range conns {
-			_ = conn.Close() // nothing is in flight on it
-		}
-	}()
-	for len(conns) < b.settings.Idle {
-		if ctx.Err() != nil {
-			return r, ctx.Err()
-		}
-		conn, err := openIdle(ctx, p.entrance, len(conns))
-		if err != nil {
-			return r, fmt.Errorf("connection %d of %d: %w", len(conns)+1, b.settings.Idle, err)
-		}
-		conns = append(conns, conn)
-	}
-	if r.After, err = b.settled(ctx, p.root.pid); err != nil {
-		return r, err
-	}
-	if err := p.root.alive(); err != nil {
-		return r, err
-	}
-	for _, conn := range conns {
-		open, err := stillOpen(conn)
-		if err != nil {
-			return r, err
-		}
-		if open {
-			r.Connections++
-		}
-	}
-	if lost := b.settings.Idle - r.Connections; lost > 0 {
-		return r, fmt.Errorf("%d of %d idle connections were closed by the proxy", lost, b.settings.Idle)
-	}
-	return r, nil
-}
-
-// settled waits the settling time and reads memory.
-func (b *bench) settled(ctx context.Context, pid int) (memory, error) {
-	select {
-	case <-ctx.Done():
-		return memory{}, ctx.Err()
-	case <-time.After(b.settle):
-	}
-	u, err := treeUsage("/proc", pid)
-	return u.Memory, err
 }

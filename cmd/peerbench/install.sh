@@ -1,7 +1,6 @@
 #!/bin/sh
-# Installs what `make peerbench` compares against and measures with, or the programs that
-# are named, from the distribution's own packages. Quick and silent when everything is
-# there.
+# Installs the named programs from the distribution's packages, by default those that
+# `make peerbench` needs. It does nothing if they are installed.
 #
 # The services of the packages are neither started nor left enabled: the
 # benchmark starts its own processes with its own configurations, and a proxy
@@ -14,8 +13,8 @@ wanted="${*:-nginx haproxy caddy wrk h2load}"
 PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 export PATH
 
-# there PROGRAM: it is installed. nginx-stream is a module of nginx.
-there() {
+# installed PROGRAM tests for a program. nginx-stream is a module of nginx.
+installed() {
 	case $1 in
 	nginx-stream) [ -e /usr/lib/nginx/modules/ngx_stream_module.so ] ;;
 	*) command -v "$1" >/dev/null 2>&1 ;;
@@ -25,7 +24,7 @@ there() {
 missing=""
 packages=""
 for program in $wanted; do
-	if ! there "$program"; then
+	if ! installed "$program"; then
 		missing="$missing $program"
 		case $program in
 		h2load) packages="$packages nghttp2-client" ;;
@@ -53,8 +52,7 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 
 # invoke-rc.d and deb-systemd-invoke both ask this script whether they may act
-# on a service; 101 is "forbidden by policy". One that exists already is the
-# machine's own choice and stays as it is.
+# on a service; 101 is "forbidden by policy". An existing script is left unchanged.
 policy=/usr/sbin/policy-rc.d
 policy_ours=""
 remove_policy() {
@@ -82,8 +80,8 @@ apt() {
 		return 1
 	fi
 }
-apt update || echo "peerbench: package lists are not fresh, trying with what is known" >&2
-# shellcheck disable=SC2086 # one word a package is what is meant
+apt update || echo "peerbench: cannot update the package lists, using the old ones" >&2
+# shellcheck disable=SC2086 # split into one argument per package
 if ! apt install --no-install-recommends $packages; then
 	rm -f "$log"
 	exit 1
@@ -98,7 +96,7 @@ if command -v systemctl >/dev/null 2>&1 && [ -d /run/systemd/system ]; then
 fi
 
 for program in $missing; do
-	if ! there "$program"; then
+	if ! installed "$program"; then
 		echo "peerbench: the packages are installed, but there is no $program on PATH" >&2
 		exit 1
 	fi

@@ -4,202 +4,180 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"net/http"
-	"sync"
-	"sync/atomic"
+	"slices"
+	"strings"
+	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/federation"
 )
 
 const (
 	instanceServices = 10
-	// registerWorkers put instances in parallel.
-	registerWorkers = 64
-	startGoal       = 2 * time.Second
-	heapGoal        = 1000 // bytes an instance, a KB as the other figures have MB
-	// startLimit is how long a start may take before it counts as failed.
-	startLimit = 2 * time.Minute
-	// startPoll is between two questions of whether an edge is ready.
-	startPoll = time.Millisecond
-	// farZone is where the instances are: an edge probes those of its own zone
-	// only, and these have no process.
-	farZone = "far"
+	registerWorkers  = 64
+	startGoal        = 2 * time.Second
+	startTimeout     = 2 * time.Minute
+	heapGoal         = 1000 // bytes per instance
 )
 
-// instances is the mode of that name: what an edge that knows very many
-// instances needs to start, and of memory.
-func (b *bench) instances(ctx context.Context, r *report) (err error) {
-	count := b.settings.Instances
-	f, err := b.startFederation(ctx, threeZones()[:1], grayfedDocuments{Routes: serviceRoutes(instanceServices)})
+// instances measures the start time and the memory of an edge that knows many instances.
+func (b *bench) instances(ctx context.Context, r *report) error {
+	r.note("%d instances in %d services, all in another zone, so the edge probes none", b.Instances, instanceServices)
+	r.note("heap: go_memstats_heap_alloc_bytes right after a collection, minus that without instances; MB of 1,000,000 bytes")
+	r.note("to time one update in a service of 10,000: make bench BENCH='BenchmarkCatalogUpdate|BenchmarkUpdate'")
+	return b.inGroup(func(g *group) error { return b.measureInstances(ctx, g, r) })
+}
+
+func (b *bench) measureInstances(ctx context.Context, g *group, r *report) error {
+	etcd, edges, err := b.startFederation(ctx, g, threeZones[:1], setup{routes: serviceRoutes(instanceServices)})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.end()) }()
-	m := f.edges[0]
-	metrics := m.api("/metrics")
-	heapBefore, err := liveHeap(ctx, f.client, metrics)
-	if err != nil {
-		return err
-	}
-	before, err := b.settled(ctx, m.pid)
+	e := edges[0]
+	heapBefore, before, err := b.footprint(ctx, e)
 	if err != nil {
 		return err
 	}
 
-	b.say("registering %d instances", count)
-	begun := time.Now()
-	if err := f.registerMany(ctx, m, count); err != nil {
+	b.logf("registering %d instances", b.Instances)
+	start := time.Now()
+	if err := e.registerMany(ctx, b.Instances); err != nil {
 		return err
 	}
-	registered := time.Since(begun)
-	if err := waitFor(ctx, startLimit, m.child, func() error { return f.knows(ctx, m, count) }); err != nil {
-		return err
-	}
-	b.say("registered in %v", registered.Round(time.Millisecond))
-
-	fromEtcd, err := f.restarts(ctx, m, count)
-	if err != nil {
-		return err
-	}
-	heapAfter, err := liveHeap(ctx, f.client, metrics)
-	if err != nil {
-		return err
-	}
-	after, err := b.settled(ctx, m.pid)
-	if err != nil {
+	took := time.Since(start).Seconds()
+	if err := e.poll(ctx, 50*time.Millisecond, startTimeout, func() error { return e.knows(ctx, b.Instances) }); err != nil {
 		return err
 	}
 
-	// The edge writes its cache when it is told to end.
-	if err := errors.Join(m.end(), f.etcd.end()); err != nil {
+	fromEtcd, err := b.restarts(ctx, g, e)
+	if err != nil {
 		return err
 	}
-	fromCache, err := f.restarts(ctx, m, count)
+	heapAfter, after, err := b.footprint(ctx, e)
+	if err != nil {
+		return err
+	}
+	e.stop() // on SIGTERM the edge writes its snapshot
+	etcd.stop()
+	fromSnapshot, err := b.restarts(ctx, g, e)
 	if err != nil {
 		return err
 	}
 
-	each := func(more float64) float64 { return more / float64(count) }
-	r.Spreads = append(r.Spreads, newSpread("start to ready, from etcd", fromEtcd), newSpread("start to ready, etcd down", fromCache))
-	r.judged("start to ready from etcd, worst", milliseconds(r.Spreads[0].Max), milliseconds(startGoal), "ms")
-	r.judged("start to ready with etcd down, worst", milliseconds(r.Spreads[1].Max), milliseconds(startGoal), "ms")
-	r.judged("heap an instance", each(heapAfter-heapBefore), heapGoal, "bytes")
-	r.figure("RssAnon an instance", each(float64(after.Anonymous-before.Anonymous)), "bytes")
-	r.figure("RssAnon with no instance", float64(before.Anonymous)/1e6, "MB")
-	r.figure("RssAnon with all", float64(after.Anonymous)/1e6, "MB")
-	r.figure("registering them", registered.Seconds(), "s")
-	r.figure("registrations a second", float64(count)/registered.Seconds(), "")
-	r.note("%d instances in %d services, none in the edge's own zone: it probes none of them", count, instanceServices)
-	r.note("heap: go_memstats_heap_alloc_bytes right after a collection, less that of the same edge without instances; MB and KB of 1,000,000 and 1,000 bytes")
-	r.note("one update in a service of 10,000 among them is timed where it is applied: make bench BENCH='BenchmarkCatalogUpdate|BenchmarkUpdate'")
+	t, count := r.table(spreadColumns...), float64(b.Instances)
+	t.addSpread("start to ready, from etcd", fromEtcd)
+	t.addSpread("start to ready, etcd down", fromSnapshot)
+	r.goal("start to ready from etcd, worst", ms(slices.Max(fromEtcd)), ms(startGoal), "ms")
+	r.goal("start to ready with etcd down, worst", ms(slices.Max(fromSnapshot)), ms(startGoal), "ms")
+	r.goal("heap per instance", (heapAfter-heapBefore)/count, heapGoal, "bytes")
+	r.figure("RssAnon per instance", float64(after-before)/count, "bytes")
+	r.figure("RssAnon without instances", mb(before), "MB")
+	r.figure("RssAnon with all instances", mb(after), "MB")
+	r.figure("time to register them", took, "s")
+	r.figure("registrations per second", count/took, "")
 	return nil
 }
 
-// registerMany registers count instances, by turns in each of the services.
-func (f *federation) registerMany(ctx context.Context, m *member, count int) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next atomic.Int64
-	var done sync.WaitGroup
-	reg := f.registrar(m)
-	for range registerWorkers {
-		done.Go(func() {
-			for ctx.Err() == nil {
-				n := int(next.Add(1)) - 1
-				if n >= count {
-					return
-				}
-				service := fmt.Sprintf("s%d", n%instanceServices)
-				id := fmt.Sprintf("%s-i%05d", service, n/instanceServices)
-				if err := reg.put(ctx, service, id, farInstance(n)); err != nil {
-					cancel(err)
-				}
+// registerMany registers count instances, spread evenly over the services.
+func (e *edge) registerMany(ctx context.Context, count int) error {
+	workers, ctx := errgroup.WithContext(ctx)
+	for first := range registerWorkers {
+		workers.Go(func() error {
+			// A shared client would keep too few connections alive.
+			c, err := api.NewClient(api.ClientOptions{URL: e.api.URL()})
+			for n := first; n < count && err == nil; n += registerWorkers {
+				service := serviceName(n % instanceServices)
+				key := federation.Key{Service: service, ID: fmt.Sprintf("%s-i%05d", service, n/instanceServices)}
+				_, err = c.Register(ctx, key, farInstance(n), api.WriteOptions{})
 			}
+			return err
 		})
 	}
-	done.Wait()
-	return context.Cause(ctx)
+	return workers.Wait()
 }
 
-// farInstance is instance number n. It sends no heartbeats.
-func farInstance(n int) registration {
+// farInstance returns instance number n. It has no process, so it has no TTL and is in a zone
+// that the edge does not probe.
+func farInstance(n int) api.Registration {
 	version := stableRelease
 	if n/instanceServices%10 == 0 {
 		version = canaryRelease
 	}
-	return registration{Zone: farZone, Region: "east", Version: version, TTL: "0s",
+	return api.Registration{Cluster: "far", Zone: "far", Region: "east", Version: version, TTL: new(federation.Duration),
 		Address: fmt.Sprintf("10.%d.%d.%d:8080", n>>16, n>>8&0xff, n&0xff)}
 }
 
-// knows reports an edge that does not know count instances.
-func (f *federation) knows(ctx context.Context, m *member, count int) error {
-	var answer struct {
-		Services []struct {
-			Instances int `json:"instances"`
-		} `json:"services"`
-	}
-	if err := getJSON(ctx, f.client, m.api("/v1/services"), &answer); err != nil {
-		return err
-	}
-	known := 0
-	for _, service := range answer.Services {
-		known += service.Instances
-	}
-	if known != count {
-		return fmt.Errorf("%s's edge knows %d of %d instances", m.Zone, known, count)
-	}
-	return nil
-}
-
-// restarts kills the edge, where it runs, and starts it again, as many times as
-// there are rounds, and returns what each start took until it was ready. An
-// edge that is ready without all of count instances is not.
-func (f *federation) restarts(ctx context.Context, m *member, count int) ([]time.Duration, error) {
-	var took []time.Duration
-	for round := range f.bench.settings.Rounds {
-		select {
-		case <-m.exited:
-		default:
-			if err := unix.Kill(m.pid, unix.SIGKILL); err != nil {
-				return nil, fmt.Errorf("kill %s: %w", m.name, err)
-			}
-			<-m.exited
-		}
-		f.client.CloseIdleConnections()
-		begun := time.Now()
-		var err error
-		if m.child, err = f.bench.startEdge(m.Zone+"-edge", f.dir, m.config); err != nil {
+// restarts kills and starts the edge once per round, and returns the times until it was
+// ready. It is an error if the edge is ready before it knows all instances.
+func (b *bench) restarts(ctx context.Context, g *group, e *edge) (took []time.Duration, err error) {
+	for round := range b.Rounds {
+		e.signal(syscall.SIGKILL)
+		<-e.exited
+		start := time.Now()
+		if err := b.startEdge(g, e); err != nil {
 			return nil, err
 		}
-		if err := untilReady(ctx, f.client, m); err != nil {
+		if err := e.poll(ctx, time.Millisecond, startTimeout, func() error { return e.api.Ready(ctx) }); err != nil {
 			return nil, err
 		}
-		took = append(took, time.Since(begun))
-		f.bench.say("start %d/%d: ready after %v", round+1, f.bench.settings.Rounds, took[round].Round(time.Millisecond))
-		if err := f.knows(ctx, m, count); err != nil {
+		took = append(took, time.Since(start))
+		b.logf("start %d/%d: ready after %v", round+1, b.Rounds, took[round].Round(time.Millisecond))
+		if err := e.knows(ctx, b.Instances); err != nil {
 			return nil, fmt.Errorf("ready, but %w", err)
 		}
 	}
 	return took, nil
 }
 
-// untilReady asks without pause worth mentioning: what it waits for is measured.
-func untilReady(ctx context.Context, client *http.Client, m *member) error {
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+// footprint returns the edge's live heap and its RssAnon, in bytes.
+func (b *bench) footprint(ctx context.Context, e *edge) (heap float64, anonymous int64, err error) {
+	heap, heapErr := liveHeap(ctx, e.api.URL()+"/metrics")
+	used, err := b.settledMemory(ctx, e.process)
+	return heap, used.Anonymous, errors.Join(heapErr, err)
+}
+
+// liveHeap returns the lowest heap size of a Go program after its second garbage collection
+// from now. The first may have started while work was in progress. The scrapes themselves
+// create the garbage that triggers collections, a little at a time.
+func liveHeap(ctx context.Context, url string) (float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // Go collects at least every two minutes
 	defer cancel()
-	for {
-		var status any
-		err := getJSON(ctx, client, m.api("/readyz"), &status)
-		if err == nil {
-			return nil
+	c := &http.Client{Transport: &http.Transport{DisableCompression: true}} // gzip's buffers would count
+	defer c.CloseIdleConnections()
+	_, first, err := scrapeHeap(ctx, c, url)
+	lowest := math.Inf(1)
+	for cycles := first; err == nil && cycles < first+3; {
+		var heap float64
+		if heap, cycles, err = scrapeHeap(ctx, c, url); cycles >= first+2 {
+			lowest = min(lowest, heap)
 		}
-		if err := m.alive(); err != nil {
-			return err
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("%s is not ready after %v: %w%s", m.name, startLimit, err, m.tail())
-		}
-		pause(startPoll)
 	}
+	return lowest, err
+}
+
+// scrapeHeap returns a Go program's heap size and its number of garbage collections.
+func scrapeHeap(ctx context.Context, c *http.Client, url string) (heap, cycles float64, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return 0, 0, err
+	}
+	r, err := c.Do(request)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer r.Body.Close()
+	text, err := io.ReadAll(r.Body)
+	for name, into := range map[string]*float64{"go_memstats_heap_alloc_bytes": &heap, "go_gc_duration_seconds_count": &cycles} {
+		_, value, _ := strings.Cut("\n"+string(text), "\n"+name+" ")
+		if _, scanErr := fmt.Sscan(value, into); scanErr != nil {
+			err = errors.Join(err, fmt.Errorf("GET %s (%s): no value of %s", url, r.Status, name))
+		}
+	}
+	return heap, cycles, err
 }

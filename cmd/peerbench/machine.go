@@ -1,46 +1,43 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
 	"debug/buildinfo"
-	"os"
+	"errors"
+	"fmt"
+	"io/fs"
 	"os/exec"
+	"regexp"
 	"runtime"
-	"runtime/debug"
-	"slices"
-	"strings"
-	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
-// machine are the facts that figures depend on.
+// machine describes where the figures were taken. Facts that cannot be read stay empty.
 type machine struct {
 	Processors int               `json:"processors"`
 	Model      string            `json:"model"`
 	Kernel     string            `json:"kernel"`
 	Go         string            `json:"go"`       // that built this program
-	LoadAvg    string            `json:"load_avg"` // over 1, 5 and 15 minutes, when the run began
+	LoadAvg    string            `json:"load_avg"` // over 1, 5 and 15 minutes, before the run
 	Versions   map[string]string `json:"versions"`
 }
 
-// readMachine collects what can be found; what cannot is left "unknown", as no
-// figure depends on the fact being known.
 func readMachine(ctx context.Context, programs map[string]string) machine {
-	m := machine{Processors: runtime.NumCPU(), Model: "unknown", Kernel: "unknown", Go: runtime.Version(),
-		LoadAvg: "unknown", Versions: make(map[string]string)}
+	m := machine{Processors: runtime.NumCPU(), Go: runtime.Version(), Versions: make(map[string]string)}
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {
-		m.Kernel = unix.ByteSliceToString(name.Sysname[:]) + " " + unix.ByteSliceToString(name.Release[:])
+		m.Kernel = "Linux " + unix.ByteSliceToString(name.Release[:])
 	}
-	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		m.Model = processorModel(text)
+	proc, _ := procfs.NewDefaultFS()
+	if info, _ := proc.CPUInfo(); len(info) > 0 {
+		m.Model = info[0].ModelName
 	}
-	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
-		m.LoadAvg = strings.Join(strings.Fields(string(text))[:3], " ")
+	if load, err := proc.LoadAvg(); err == nil {
+		m.LoadAvg = fmt.Sprint(load.Load1, load.Load5, load.Load15)
 	}
 	for name, path := range programs {
 		m.Versions[name] = version(ctx, name, path)
@@ -48,62 +45,87 @@ func readMachine(ctx context.Context, programs map[string]string) machine {
 	return m
 }
 
-func processorModel(cpuinfo []byte) string {
-	lines := bufio.NewScanner(bytes.NewReader(cpuinfo))
-	for lines.Scan() {
-		if name, value, ok := strings.Cut(lines.Text(), ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
-		}
-	}
-	return "unknown"
-}
-
 func version(ctx context.Context, name, path string) string {
-	if name == peerGrayfed {
-		return builtVersion(path)
-	}
-	args := map[string][]string{peerCaddy: {"version"}, "h2load": {"--version"}}[name]
-	if args == nil {
-		args = []string{"-v"}
+	if info, err := buildinfo.ReadFile(path); err == nil && name == peerGrayfed {
+		return info.Main.Version + " (" + info.GoVersion + ")" // Go stamps the tag or the commit
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	// wrk exits with 1 after printing its version.
-	output, _ := cmd.CombinedOutput()
+	arg := cmp.Or(map[string]string{peerCaddy: "version", "h2load": "--version"}[name], "-v")
+	output, _ := exec.CommandContext(ctx, path, arg).CombinedOutput() // wrk exits with 1
 	return firstVersion(string(output))
 }
 
-// firstVersion finds the first word with a digit and a dot in what a program
-// prints about itself, without a leading name or "v".
 func firstVersion(text string) string {
-	line, _, _ := strings.Cut(text, "\n")
-	for word := range strings.FieldsSeq(line) {
-		if i := strings.LastIndexByte(word, '/'); i >= 0 {
-			word = word[i+1:]
-		}
-		if strings.ContainsAny(word, "0123456789") && strings.Contains(word, ".") {
-			return strings.TrimPrefix(word, "v")
-		}
-	}
-	return "unknown"
+	return cmp.Or(regexp.MustCompile(`\d+\.\d\S*`).FindString(text), "unknown")
 }
 
-// builtVersion reads what the Go toolchain stamped into a binary.
-func builtVersion(path string) string {
-	info, err := buildinfo.ReadFile(path)
+// memory is the sum over the processes of a process group, in bytes.
+type memory struct {
+	Resident  int64 `json:"rss"`      // VmRSS
+	Anonymous int64 `json:"rss_anon"` // RssAnon
+	Peak      int64 `json:"peak"`     // VmHWM, the highest VmRSS so far
+	// PeakLargest is the highest peak of a single process. Peak counts the pages that
+	// forked processes share once per process.
+	PeakLargest int64 `json:"peak_largest"`
+	Processes   int   `json:"processes"`
+}
+
+// usage is what a process group has used.
+type usage struct {
+	CPU    time.Duration // user and system time, including that of reaped children
+	Memory memory
+}
+
+// readUsage returns the usage of all process groups by their id.
+func readUsage(mountPoint string) (map[int]usage, error) {
+	const tick = 10 * time.Millisecond // USER_HZ is 100 wherever Go runs on Linux
+	proc, err := procfs.NewFS(mountPoint)
 	if err != nil {
-		return "unknown"
+		return nil, err
 	}
-	text := info.Main.Version
-	for _, setting := range info.Settings {
-		if setting.Key == "vcs.revision" {
-			text = setting.Value[:min(12, len(setting.Value))]
+	all, err := proc.AllProcs()
+	groups := make(map[int]usage)
+	for _, p := range all {
+		stat, statErr := p.Stat()
+		status, statusErr := p.NewStatus()
+		if err := errors.Join(statErr, statusErr); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+			continue // it exited after it was listed
+		} else if err != nil {
+			return nil, err
 		}
+		u := groups[stat.PGRP]
+		u.CPU += time.Duration(int(stat.UTime+stat.STime)+stat.CUTime+stat.CSTime) * tick
+		u.Memory.Resident += int64(status.VmRSS)
+		u.Memory.Anonymous += int64(status.RssAnon)
+		u.Memory.Peak += int64(status.VmHWM)
+		u.Memory.PeakLargest = max(u.Memory.PeakLargest, int64(status.VmHWM))
+		u.Memory.Processes++
+		groups[stat.PGRP] = u
 	}
-	if slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "vcs.modified" && s.Value == "true" }) {
-		text += "+changes"
+	return groups, err
+}
+
+// machineTimes are the seconds that all processors have spent since boot.
+type machineTimes struct{ Busy, Steal, Total float64 }
+
+func readMachineTimes() (machineTimes, error) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return machineTimes{}, err
 	}
-	return text + " (" + info.GoVersion + ")"
+	stat, err := proc.Stat()
+	t := stat.CPUTotal
+	busy := t.User + t.Nice + t.System + t.IRQ + t.SoftIRQ
+	return machineTimes{Busy: busy, Steal: t.Steal, Total: busy + t.Steal + t.Idle + t.Iowait}, err
+}
+
+// ownCPU returns the CPU time of this process and of its reaped children.
+func ownCPU() (total time.Duration) {
+	for _, who := range []int{unix.RUSAGE_SELF, unix.RUSAGE_CHILDREN} {
+		var used unix.Rusage
+		_ = unix.Getrusage(who, &used) // fails only for invalid arguments
+		total += time.Duration(used.Utime.Nano() + used.Stime.Nano())
+	}
+	return total
 }

@@ -3,8 +3,10 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -13,31 +15,57 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain lets the test binary be an origin, as the program is for itself, and
-// a stand-in for grayfed.
+// TestMain lets the test binary run the program's servers and a fake grayfed.
 func TestMain(m *testing.M) {
-	commands := map[string]func([]string) error{
-		originCommand:   func(args []string) error { return originMain(args, os.Stdout) },
-		stockCommand:    func(args []string) error { return stockMain(args, os.Stdout) },
-		instanceCommand: func(args []string) error { return instanceMain(args, os.Stdout) },
-		"dev-etcd":      fakeEtcd,
-		"edge":          fakeEdge,
-	}
+	serveIfChild()
+	commands := map[string]func([]string) error{"dev-etcd": fakeEtcd, "edge": fakeEdge}
 	if len(os.Args) > 1 && commands[os.Args[1]] != nil {
-		if err := commands[os.Args[1]](os.Args[2:]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
+		fmt.Fprintln(os.Stderr, commands[os.Args[1]](os.Args[2:]))
+		os.Exit(1)
 	}
 	goleak.VerifyTestMain(m)
 }
 
-// lockThread keeps the thread that starts children, as main does.
-func lockThread(t *testing.T) {
+func must(t *testing.T, err error) {
 	t.Helper()
-	runtime.LockOSThread()
-	t.Cleanup(runtime.UnlockOSThread)
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("got %v, want an error with %q", err, text)
+	}
+}
+
+func testSettings(t *testing.T, args string) settings {
+	t.Helper()
+	s, err := parseSettings(strings.Fields(args), io.Discard)
+	must(t, err)
+	return s
+}
+
+func testGroup(t *testing.T) *group {
+	g := &group{dir: t.TempDir()}
+	t.Cleanup(g.stop)
+	return g
+}
+
+// testBench returns a bench with running origins and the fake grayfed.
+func testBench(t *testing.T, args string) *bench {
+	t.Helper()
+	b := &bench{settings: testSettings(t, args), progress: io.Discard, root: testGroup(t), programs: map[string]string{peerGrayfed: self}}
+	must(t, b.prepare(t.Context()))
+	return b
+}
+
+// serveFunc starts an HTTP server and returns its address.
+func serveFunc(t *testing.T, handler http.HandlerFunc) string {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
 }
 
 func TestSettings(t *testing.T) {
@@ -48,13 +76,13 @@ func TestSettings(t *testing.T) {
 	if !slices.Equal(s.Connections, []int{64, 512}) || s.Rounds != 3 || s.Duration != 2*time.Second {
 		t.Errorf("unexpected settings: %+v", s)
 	}
-	if !s.wants(peerNginx) || !s.wants(peerCaddy) || s.wants(peerHAProxy) || s.wants(peerDirect) {
+	if !slices.Equal(s.peers(), []string{peerNginx, peerCaddy}) {
 		t.Errorf("-only is not kept: %v", s.Only)
 	}
 	if s, err = parseSettings([]string{"-mode", "routes"}, &bytes.Buffer{}); err != nil || !slices.Equal(s.Connections, []int{64}) {
 		t.Errorf("connections of mode routes: %v, %v", s.Connections, err)
 	}
-	for mode, want := range map[string]int{modeTLS: 64, modeH2: 32, modeH2C: 32} {
+	for mode, want := range map[string]int{"tls": 64, "h2": 32, "h2c": 32} {
 		if s, err = parseSettings([]string{"-mode", mode}, &bytes.Buffer{}); err != nil || !slices.Equal(s.Connections, []int{want}) || s.Streams != 10 {
 			t.Errorf("connections of mode %s: %v by %d, %v", mode, s.Connections, s.Streams, err)
 		}
@@ -66,7 +94,7 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-func TestSettingsRefused(t *testing.T) {
+func TestSettingsRejected(t *testing.T) {
 	for _, args := range []string{
 		"-mode fast", "-rounds 0", "-rounds 101", "-duration 1500ms", "-duration 0s", "-duration 11m",
 		"-warmup 2m", "-warmup -1s", "-connections 1", "-connections 64,,512", "-connections 5000",
@@ -85,30 +113,30 @@ func TestNeededPrograms(t *testing.T) {
 		only []string
 		want []string
 	}{
-		{modeLoad, nil, []string{"nginx", "haproxy", "caddy", "grayfed", "wrk"}},
-		{modeTLS, []string{"nginx", "go"}, []string{"nginx", "wrk"}},
-		{modeH2, nil, []string{"nginx", "haproxy", "caddy", "grayfed", "h2load"}},
-		{modeH2C, []string{"go"}, []string{"h2load"}},
-		{modeLoad, []string{"direct", "nginx"}, []string{"nginx", "wrk"}},
-		{modeIdle, nil, []string{"nginx", "grayfed"}},
-		{modeIdle, []string{"nginx"}, []string{"nginx"}},
-		{modeRoutes, nil, []string{"grayfed", "wrk"}},
-		{modeRegister, nil, []string{"grayfed"}},
-		{modeKill, nil, []string{"grayfed"}},
-		{modeInstances, nil, []string{"grayfed"}},
+		{"load", nil, []string{"nginx", "haproxy", "caddy", "grayfed", "wrk"}},
+		{"tls", []string{"nginx", "go"}, []string{"nginx", "wrk"}},
+		{"h2", nil, []string{"nginx", "haproxy", "caddy", "grayfed", "h2load"}},
+		{"h2c", []string{"go"}, []string{"h2load"}},
+		{"load", []string{"direct", "nginx"}, []string{"nginx", "wrk"}},
+		{"idle", nil, []string{"nginx", "grayfed"}},
+		{"idle", []string{"nginx"}, []string{"nginx"}},
+		{"routes", nil, []string{"grayfed", "wrk"}},
+		{"register", nil, []string{"grayfed"}},
+		{"kill", nil, []string{"grayfed"}},
+		{"instances", nil, []string{"grayfed"}},
 	} {
-		if got := neededPrograms(settings{Mode: c.mode, Only: c.only}); !slices.Equal(got, c.want) {
+		if got := (settings{mode: modes()[c.mode], Only: c.only}).neededPrograms(); !slices.Equal(got, c.want) {
 			t.Errorf("mode %s with only %v needs %v, want %v", c.mode, c.only, got, c.want)
 		}
 	}
 }
 
 func TestMissingProgramIsNamed(t *testing.T) {
-	s := settings{Mode: modeRoutes, Grayfed: "no-such-folder/grayfed"}
+	s := settings{mode: modes()["routes"], Grayfed: "no-such-folder/grayfed"}
 	if _, err := newBench(s, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "no-such-folder/grayfed") {
 		t.Errorf("a missing binary is reported as %v", err)
 	}
-	if _, err := findProgram("no-such-program"); err == nil || !strings.Contains(err.Error(), "install.sh") {
+	if _, err := s.findProgram("no-such-program"); err == nil || !strings.Contains(err.Error(), "install.sh") {
 		t.Errorf("a missing program is reported as %v", err)
 	}
 }
@@ -126,8 +154,5 @@ func TestVersions(t *testing.T) {
 		if got := firstVersion(text); got != want {
 			t.Errorf("version in %q is %q, want %q", text, got, want)
 		}
-	}
-	if got := processorModel([]byte("processor\t: 0\nmodel name\t: Some CPU: 3 GHz\n")); got != "Some CPU: 3 GHz" {
-		t.Errorf("processor model %q", got)
 	}
 }

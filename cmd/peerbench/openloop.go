@@ -4,105 +4,84 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
-	"net/netip"
+	"strings"
 	"sync"
 	"time"
 )
 
 const (
-	// openLoopConnections bounds the requests under way. Those beyond wait,
-	// and their waiting counts.
+	// openLoopConnections limits the requests in flight. Further requests wait.
 	openLoopConnections = 256
-	// openLoopLimit is how long one request may take.
-	openLoopLimit = 15 * time.Second
+	// instanceDelay ensures that requests are in flight when an instance is killed.
+	instanceDelay = 5 * time.Millisecond
 )
 
-// openLoop sends requests at a fixed rate, whatever the answers take. Latency
-// counts from the moment a request was meant to be sent, so that a stall costs
-// all the requests that it kept from being sent.
-type openLoop struct {
-	To    netip.AddrPort
-	Rate  int // a second
-	Count int
-	Posts bool // every other request is a POST
+// instance is a server that answers with its own description.
+type instance struct{ Address, Version, Zone string }
+
+func (i *instance) serve() error { return http.ListenAndServe(i.Address, i) }
+
+func (i *instance) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if strings.HasPrefix(r.URL.Path, pathPrefix) { // not a health probe
+		_, _ = io.Copy(io.Discard, r.Body)
+		time.Sleep(instanceDelay)
+	}
+	_ = json.NewEncoder(w).Encode(i) // the client counts failures
 }
 
-// outcome is what came of one request.
+// outcome is the result of one tagged request.
 type outcome struct {
-	Post     bool
-	Intended time.Time // when it was meant to be sent
-	Queued   time.Time // when the generator had it sent
+	Method   string
+	Intended time.Time // when it was due
+	Queued   time.Time // when the generator queued it
 	Sent     time.Time // when a connection took it
 	Done     time.Time
-	From     instanceName // who answered; empty for a failed request
-	Failure  string       // "" for an answer from an instance
+	From     instance // that answered
+	Failure  string   // empty if an instance answered
 }
 
+// latency counts from the time when the request was due, so a stall also counts for the
+// requests that it kept from being sent.
 func (o *outcome) latency() time.Duration { return o.Done.Sub(o.Intended) }
 
-// run returns when every request was answered or failed, or ctx has ended: then
-// the rest was not sent. begun is told the moment of the first.
-func (l openLoop) run(ctx context.Context, begun func(time.Time)) []outcome {
-	outcomes := make([]outcome, l.Count)
-	queue := make(chan *outcome, l.Count)
-	var done sync.WaitGroup
+// openLoop sends count requests at a fixed rate per second, however long the responses take.
+// It uses the methods in turn.
+func openLoop(ctx context.Context, address string, count, rate int, methods []string) []outcome {
+	outcomes := make([]outcome, count)
+	queue := make(chan *outcome, count)
+	var running sync.WaitGroup
 	for range openLoopConnections {
-		done.Go(func() {
-			w := &wire{to: l.To, limit: openLoopLimit}
-			defer func() { _ = w.close() }() // nothing is in flight on it
+		running.Go(func() {
+			c := newClient(address)
+			defer c.close()
 			for o := range queue {
-				o.ask(w)
+				o.send(ctx, c)
 			}
 		})
 	}
-	start := time.Now()
-	begun(start)
-	for n := range outcomes {
-		if ctx.Err() != nil {
-			break
-		}
-		o := &outcomes[n]
-		o.Intended = start.Add(time.Duration(n) * time.Second / time.Duration(l.Rate))
-		o.Post = l.Posts && n%2 == 1
-		pause(time.Until(o.Intended))
-		o.Queued = time.Now()
-		queue <- o
-	}
+	pace(ctx, count, rate, func(n int, due time.Time) {
+		outcomes[n] = outcome{Method: methods[n%len(methods)], Intended: due, Queued: time.Now()}
+		queue <- &outcomes[n]
+	})
 	close(queue)
-	done.Wait()
+	running.Wait()
 	return outcomes
 }
 
-func (o *outcome) ask(w *wire) {
-	request := get(pathPrefix+"42", canaryRelease)
-	if o.Post {
-		request = post(pathPrefix+"42", canaryRelease)
-	}
+func (o *outcome) send(ctx context.Context, c *client) {
 	o.Sent = time.Now()
-	answer, err := w.ask(request)
+	r, err := c.do(ctx, o.Method, pathPrefix+"42", canaryRelease)
 	o.Done = time.Now()
+	var problem struct{ Detail, Reason string } // the fields that equal failures share
 	switch {
 	case err != nil:
-		o.Failure = "no answer: " + err.Error()
-	case answer.Status != http.StatusOK:
-		o.Failure = fmt.Sprintf("%d %.300s", answer.Status, problemText(answer.Body))
+		o.Failure = "no response: " + err.Error()
+	case r.status == http.StatusOK && json.Unmarshal(r.body, &o.From) == nil && o.From.Zone != "":
+	case json.Unmarshal(r.body, &problem) == nil && problem.Detail != "":
+		o.Failure = fmt.Sprintf("%d %.300s (%s)", r.status, problem.Detail, problem.Reason)
 	default:
-		if err := json.Unmarshal(answer.Body, &o.From); err != nil || o.From.Zone == "" {
-			o.Failure = fmt.Sprintf("an answer of nobody: %.100q", answer.Body)
-		}
+		o.Failure = fmt.Sprintf("%d with the unexpected body %.100q", r.status, r.body)
 	}
-}
-
-// problemText is what an edge says of its refusal, without what differs from
-// request to request.
-func problemText(body []byte) string {
-	var problem struct{ Detail, Reason string }
-	if json.Unmarshal(body, &problem) != nil || problem.Detail == "" {
-		return fmt.Sprintf("%.100q", body)
-	}
-	if problem.Reason == "" {
-		return problem.Detail
-	}
-	return problem.Detail + " (" + problem.Reason + ")"
 }

@@ -1,234 +1,140 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
+	"net/http"
 	"net/netip"
+	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// Limits of one origin connection.
+// The load is the same for every proxy.
 const (
-	originReadSize = 64 << 10
-	originMaxHead  = 64 << 10
-	originMaxOut   = 16 << 20
+	stableRelease = "stable"
+	canaryRelease = "v2-beta"
+	tagHeader     = "x-release-tag"
+	loadHost      = "bench.test"
+	pathPrefix    = "/api/v1/users/"
+	bodySize      = 1024
+	// echoQuery makes an origin answer with an echo instead of its usual body.
+	echoQuery = "?peerbench=echo"
 )
 
-// originMain serves one origin until it is killed. It prints its address on
-// one line once it listens.
-func originMain(args []string, stdout io.Writer) error {
-	flags := flag.NewFlagSet(originCommand, flag.ContinueOnError)
-	release := flags.String("release", stableRelease, "the release this origin is")
-	if err := flags.Parse(args); err != nil {
-		return err
-	}
-	o, err := newOrigin(*release)
-	if err != nil {
-		return err
-	}
-	if _, err := fmt.Fprintln(stdout, o.addr); err != nil {
-		return fmt.Errorf("print the address: %w", err)
-	}
-	return o.serve()
+// releases are those of bench.origins.
+var releases = [2]string{stableRelease, canaryRelease}
+
+// echo is a request as an origin received it, with the origin's counters.
+type echo struct {
+	Release string
+	Headers map[string][]string // by lower-case name
+	Stats   originStats
 }
 
-// origin is a keep-alive HTTP/1.1 server that costs as little as a process can
-// reasonably cost: one thread, one epoll instance, one read and one write a
-// wake-up, answers written beforehand. It must not be what limits a proxy.
+// originStats count since the origin started.
+type originStats struct {
+	Requests     int64
+	Accepted     int64 // connections
+	WrongRelease int64 // requests of the load that belong to the other origin
+}
+
+// origin is the HTTP/1.1 server behind the proxies. It shares the processors with them, so
+// it must be as cheap as possible: one thread, one read and one write per request.
 type origin struct {
-	responder
-	addr     netip.AddrPort
-	epoll    int
-	listener int
-	read     []byte
-	conns    map[int]*originConn
+	Address, Release string
+
+	response []byte
+	stats    originStats
 }
 
-type originConn struct {
-	pending []byte // bytes of an unfinished request head
-	out     []byte // bytes the socket did not take yet
-	blocked bool   // epoll watches for writability
-}
-
-func newOrigin(release string) (*origin, error) {
-	listener, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("create the listening socket: %w", err)
-	}
-	o := &origin{
-		responder: newResponder(release),
-		epoll:     -1,
-		listener:  listener,
-		read:      make([]byte, originReadSize),
-		conns:     make(map[int]*originConn),
-	}
-	if err := o.listen(); err != nil {
-		return nil, errors.Join(err, o.close())
-	}
-	return o, nil
-}
-
-func (o *origin) listen() error {
-	if err := unix.Bind(o.listener, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		return fmt.Errorf("bind to loopback: %w", err)
-	}
-	if err := unix.Listen(o.listener, 4096); err != nil {
-		return fmt.Errorf("listen: %w", err)
-	}
-	bound, err := unix.Getsockname(o.listener)
-	if err != nil {
-		return fmt.Errorf("read the bound address: %w", err)
-	}
-	inet, ok := bound.(*unix.SockaddrInet4)
-	if !ok {
-		return fmt.Errorf("bound address is a %T, want IPv4", bound)
-	}
-	o.addr = netip.AddrPortFrom(netip.AddrFrom4(inet.Addr), uint16(inet.Port))
-	if o.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
-		return fmt.Errorf("create epoll: %w", err)
-	}
-	return o.control(unix.EPOLL_CTL_ADD, o.listener, unix.EPOLLIN)
-}
-
-func (o *origin) control(op, fd int, events uint32) error {
-	if err := unix.EpollCtl(o.epoll, op, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)}); err != nil {
-		return fmt.Errorf("epoll control of descriptor %d: %w", fd, err)
-	}
-	return nil
-}
-
-// close ends the listener and all connections. serve must not be running.
-func (o *origin) close() error {
-	for fd := range o.conns {
-		o.drop(fd)
-	}
-	err := unix.Close(o.listener)
-	if o.epoll >= 0 {
-		err = errors.Join(err, unix.Close(o.epoll))
-	}
-	return err
-}
-
-// serve answers until epoll fails, which it does not in practice: an origin is
-// ended by a signal.
 func (o *origin) serve() error {
-	events := make([]unix.EpollEvent, 256)
-	for {
-		n, err := unix.EpollWait(o.epoll, events, -1)
-		if errors.Is(err, unix.EINTR) {
-			continue
+	address := netip.MustParseAddrPort(o.Address)
+	listener, socketErr := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK, 0)
+	epoll, epollErr := unix.EpollCreate1(0)
+	watch := func(fd int) error {
+		return unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
+	}
+	err := errors.Join(socketErr, epollErr,
+		unix.SetsockoptInt(listener, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
+		unix.SetsockoptInt(listener, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1), // connections inherit it
+		unix.Bind(listener, &unix.SockaddrInet4{Addr: address.Addr().As4(), Port: int(address.Port())}),
+		unix.Listen(listener, 4096),
+		watch(listener))
+	o.response = o.newResponse(fmt.Appendf(nil, "%q", strings.Repeat("x", bodySize-2)))
+
+	events, buffer := make([]unix.EpollEvent, 256), make([]byte, 64<<10)
+	partial := make(map[int][]byte) // incomplete requests by connection
+	for err == nil || errors.Is(err, unix.EINTR) {
+		var ready int
+		ready, err = unix.EpollWait(epoll, events, -1)
+		for _, event := range events[:max(ready, 0)] {
+			fd := int(event.Fd)
+			if fd == listener {
+				for conn, _, err := unix.Accept(fd); err == nil && watch(conn) == nil; conn, _, err = unix.Accept(fd) {
+					o.stats.Accepted++
+				}
+				continue
+			}
+			rest, ok := o.handle(fd, buffer, partial[fd])
+			partial[fd] = append(partial[fd][:0], rest...)
+			if !ok {
+				_ = unix.Close(fd) // the client counts the failure
+			}
 		}
-		if err != nil {
-			return fmt.Errorf("wait for events: %w", err)
+	}
+	return fmt.Errorf("serve on %s: %w", o.Address, err)
+}
+
+// handle reads once and answers the complete requests. It returns the remaining bytes and
+// whether the connection stays open. A write would block only for a client that pipelines
+// without reading, which no proxy does.
+func (o *origin) handle(fd int, buffer, partial []byte) (rest []byte, ok bool) {
+	n, _ := unix.Read(fd, buffer[copy(buffer, partial):])
+	if n <= 0 {
+		return nil, false
+	}
+	for rest = buffer[:len(partial)+n]; ; {
+		head, after, complete := bytes.Cut(rest, []byte("\r\n\r\n"))
+		if !complete {
+			return rest, true
 		}
-		for _, event := range events[:n] {
-			o.handle(int(event.Fd), event.Events)
+		if !bytes.HasPrefix(head, []byte("GET ")) {
+			return nil, false
 		}
-	}
-}
-
-func (o *origin) handle(fd int, events uint32) {
-	if fd == o.listener {
-		o.accept()
-		return
-	}
-	conn, ok := o.conns[fd]
-	if !ok {
-		return
-	}
-	if events&unix.EPOLLOUT != 0 && !o.flush(fd, conn) {
-		return
-	}
-	if events&(unix.EPOLLIN|unix.EPOLLHUP|unix.EPOLLERR) != 0 {
-		o.readable(fd, conn)
-	}
-}
-
-func (o *origin) accept() {
-	for {
-		fd, _, err := unix.Accept4(o.listener, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
-		if err != nil {
-			// EAGAIN ends the batch; anything else is the peer's trouble and is
-			// retried with the next event, as the listener is level-triggered.
-			return
+		response := o.respond(head)
+		if n, _ := unix.Write(fd, response); n < len(response) {
+			return nil, false
 		}
-		if err := errors.Join(
-			unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1),
-			o.control(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN),
-		); err != nil {
-			_ = unix.Close(fd) // the peer sees a closed connection, which it counts
-			continue
+		rest = after
+	}
+}
+
+// respond counts a request and returns its response.
+func (o *origin) respond(head []byte) []byte {
+	o.stats.Requests++
+	line, fields, _ := bytes.Cut(head, []byte("\r\n"))
+	if !bytes.Contains(line, []byte(echoQuery)) {
+		// Health probes use other paths and carry no tag.
+		if bytes.HasPrefix(line, []byte("GET /api/")) && bytes.Contains(fields, []byte(canaryRelease)) != (o.Release == canaryRelease) {
+			o.stats.WrongRelease++
 		}
-		o.conns[fd] = &originConn{}
-		o.accepted++
+		return o.response
 	}
+	e := echo{Release: o.Release, Headers: make(map[string][]string), Stats: o.stats}
+	for field := range strings.Lines(string(fields)) {
+		name, value, _ := strings.Cut(field, ":")
+		name = strings.ToLower(name)
+		e.Headers[name] = append(e.Headers[name], strings.TrimSpace(value))
+	}
+	body, _ := json.Marshal(e) // only strings and integers
+	return o.newResponse(body)
 }
 
-func (o *origin) drop(fd int) {
-	delete(o.conns, fd)
-	_ = unix.Close(fd) // closing removes it from epoll; there is no one to tell of an error
-}
-
-func (o *origin) readable(fd int, conn *originConn) {
-	n, err := unix.Read(fd, o.read)
-	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {
-		return
-	}
-	if err != nil || n == 0 {
-		o.drop(fd)
-		return
-	}
-	in := o.read[:n]
-	if len(conn.pending) > 0 {
-		conn.pending = append(conn.pending, in...)
-		in = conn.pending
-	}
-	out, rest, err := o.respond(conn.out, in)
-	conn.out = out
-	if err != nil || len(rest) > originMaxHead || len(conn.out) > originMaxOut {
-		o.drop(fd)
-		return
-	}
-	conn.pending = append(conn.pending[:0], rest...)
-	o.flush(fd, conn)
-}
-
-// flush writes what is waiting, asks for the next chance when the socket is
-// full, and says whether the connection still exists.
-func (o *origin) flush(fd int, conn *originConn) bool {
-	if len(conn.out) == 0 {
-		return true
-	}
-	n, err := unix.Write(fd, conn.out)
-	if err != nil && !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR) {
-		o.drop(fd)
-		return false
-	}
-	want := uint32(unix.EPOLLIN)
-	if n < len(conn.out) {
-		want |= unix.EPOLLOUT
-	}
-	waited := conn.blocked
-	conn.out = append(conn.out[:0], conn.out[max(n, 0):]...)
-	conn.blocked = len(conn.out) > 0
-	if waited != conn.blocked && o.control(unix.EPOLL_CTL_MOD, fd, want) != nil {
-		o.drop(fd)
-		return false
-	}
-	return true
-}
-
-// listenAddress parses the line an origin prints.
-func listenAddress(line string) (netip.AddrPort, error) {
-	addr, err := netip.ParseAddrPort(line)
-	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("address of the origin: %w", err)
-	}
-	if !addr.Addr().IsLoopback() {
-		return netip.AddrPort{}, fmt.Errorf("address of the origin: %s is not loopback", addr)
-	}
-	return addr, nil
+func (o *origin) newResponse(body []byte) []byte {
+	return fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nDate: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\nX-Origin: %s\r\n\r\n%s",
+		time.Now().UTC().Format(http.TimeFormat), len(body), o.Release, body)
 }
