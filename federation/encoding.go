@@ -29,10 +29,16 @@ type instanceFields Instance
 // EncodeInstance returns the stored form: JSON with the schema version, the
 // instance's own fields and the unknown fields it came with. Revision and
 // Fingerprint are etcd's, not part of it.
-func EncodeInstance(i *Instance) ([]byte, error) {
+func EncodeInstance(i *Instance) ([]byte, error) { return EncodeAttributed(i, Attribution{}) }
+
+// EncodeAttributed is [EncodeInstance] with the attribution of the write.
+func EncodeAttributed(i *Instance, by Attribution) ([]byte, error) {
 	plain := *i
 	plain.Revision = 0
-	data, err := marshal(storedInstance{Schema: Schema, instanceFields: (*instanceFields)(&plain)})
+	data, err := marshal(struct {
+		storedInstance
+		Stamp StoredStamp `json:"stamp"` // hides the instance's
+	}{storedInstance{Schema, (*instanceFields)(&plain)}, StoredStamp{i.Stamp, by}})
 	if err != nil {
 		return nil, fmt.Errorf("encode instance %s: %w", i.Key, err)
 	}

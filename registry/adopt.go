@@ -201,8 +201,8 @@ func (r *Registry) adopt(ctx context.Context, i *federation.Instance, reason str
 	}
 	var before *federation.Instance // nil: there is nothing to adopt
 	stored, err := r.perform(ctx, i.Key, write{
-		action: "adopt", actor: "edge " + r.self + " by " + reason,
-		known: record{instance: i, mod: i.Revision},
+		action: "adopt after " + reason,
+		known:  record{instance: i, mod: i.Revision},
 		decide: func(current record, living func(string) bool) (decision, error) {
 			before = nil
 			if current.instance == nil {
@@ -237,7 +237,7 @@ func (s *sweeper) markOrphaned(ctx context.Context, i *federation.Instance) erro
 	ctx, cancel := context.WithTimeout(ctx, s.timing.Write)
 	defer cancel()
 	_, err := s.perform(ctx, i.Key, write{
-		action: "orphan",
+		action: "mark as orphaned",
 		known:  record{instance: i, mod: i.Revision},
 		decide: func(current record, living func(string) bool) (decision, error) {
 			c := current.instance
@@ -257,7 +257,7 @@ func (s *sweeper) bury(ctx context.Context, i *federation.Instance) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timing.Write)
 	defer cancel()
 	_, err := s.perform(ctx, i.Key, write{
-		action: "expire-orphan",
+		action: "expire orphan",
 		known:  record{instance: i, mod: i.Revision},
 		decide: func(current record, _ func(string) bool) (decision, error) {
 			c := current.instance

@@ -169,7 +169,7 @@ func TestDrainThatIsOverwrittenIsTold(t *testing.T) {
 	})
 }
 
-// Writes go on when etcd has lost the leases that tombstones and audit entries
+// Writes go on when etcd has lost the lease that tombstones and receipts
 // hang on.
 func TestSharedLeaseIsReplacedWhenItIsLost(t *testing.T) {
 	t.Parallel()
@@ -184,18 +184,17 @@ func TestSharedLeaseIsReplacedWhenItIsLost(t *testing.T) {
 		}
 	}
 	remove()
-	for _, lease := range []*sharedLease{&a.tombstones, &a.audits} {
-		id, err := lease.get(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		life, err := r.raw.TimeToLive(ctx, id)
-		if err != nil || time.Duration(life.TTL)*time.Second < lease.life {
-			t.Errorf("%+v, %v: a key put on it now must live for %s", life, err, lease.life)
-		}
-		if _, err := r.raw.Revoke(ctx, id); err != nil {
-			t.Fatal(err)
-		}
+	lease := &a.expiry
+	id, err := lease.get(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	life, err := r.raw.TimeToLive(ctx, id)
+	if err != nil || time.Duration(life.TTL)*time.Second < lease.life {
+		t.Errorf("%+v, %v: a key put on it now must live for %s", life, err, lease.life)
+	}
+	if _, err := r.raw.Revoke(ctx, id); err != nil {
+		t.Fatal(err)
 	}
 	remove()
 	if _, tombs, _ := r.stored(); tombs[key("u1")] == nil {

@@ -182,7 +182,7 @@ func (a answers) Write(data []byte) (int, error) {
 func (g *gate) loseNextWrite() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.lose = `"actor":` // of the audit entry
+	g.lose = `"write":` // of the receipt
 }
 
 // silence drops all answers from now on and leaves the connections open.

@@ -12,16 +12,17 @@ import (
 
 // keyspace lays the facts out below one prefix of etcd:
 //
-//	{prefix}/v1/audit/{edge}/{slot}             who did what, leased, a ring
+//	{prefix}/v1/audit/{edge}/{slot}             a receipt, leased
 //	{prefix}/v1/edges/{id}                      an edge, on its lease
 //	{prefix}/v1/history                         the mark of keepHistory: when it was written
 //	{prefix}/v1/instances/{service}/{id}        an instance or its tombstone
 //
 // Edges and instances lie next to each other so that one watch brings both in
-// the one order etcd gave them, and the audit lies outside of it.
+// the one order etcd gave them, and the receipts lie outside of it. They keep the name
+// "audit", because a queued write must find its receipt after an upgrade or a downgrade.
 type keyspace struct {
 	root      string
-	audit     string
+	receipts  string
 	edges     string
 	mark      string
 	instances string
@@ -30,7 +31,7 @@ type keyspace struct {
 
 func newKeyspace(prefix string) keyspace {
 	root := strings.TrimRight(prefix, "/") + "/v1/"
-	k := keyspace{root: root, audit: root + "audit/", edges: root + "edges/", mark: root + "history", instances: root + "instances/"}
+	k := keyspace{root: root, receipts: root + "audit/", edges: root + "edges/", mark: root + "history", instances: root + "instances/"}
 	k.end = clientv3.GetPrefixRangeEnd(k.instances)
 	return k
 }
@@ -41,8 +42,8 @@ func (k keyspace) instance(key federation.Key) string {
 
 func (k keyspace) edge(id string) string { return k.edges + id }
 
-func (k keyspace) auditSlot(edge string, slot uint64) string {
-	return k.audit + edge + "/" + strconv.FormatUint(slot, 10)
+func (k keyspace) receipt(edge string, slot uint64) string {
+	return k.receipts + edge + "/" + strconv.FormatUint(slot, 10)
 }
 
 // edgeID returns the edge that a key names, or false for another key.

@@ -107,7 +107,7 @@ func TestLostTryThatArrivesLate(t *testing.T) {
 		case known.lost == nil:
 			a.gate.shut()
 		case made == 0:
-			after, won, err := a.swap(t.Context(), key("u1"), w, &tries{id: known.id, slot: known.slot}, known.lost, nil)
+			after, won, err := a.swap(t.Context(), key("u1"), &tries{id: known.id, slot: known.slot}, known.lost, nil)
 			if err != nil || !won {
 				t.Errorf("the late try: %t, %v", won, err)
 			}
@@ -234,15 +234,15 @@ func TestTransactionArrivesTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent, err := a.newTry(decision{next: record{tomb: tombstoneOf(current.instance, EventDeregistered)}}, current)
+	sent, err := a.newTry(write{action: "deregister"}, decision{next: record{tomb: tombstoneOf(current.instance, EventDeregistered)}}, current)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var own tries
-	a.auditSlots.take(&own)
-	defer a.auditSlots.release(&own)
+	a.slots.take(&own)
+	defer a.slots.release(&own)
 	for range 2 {
-		after, won, err := a.swap(ctx, key("u1"), write{action: "deregister"}, &own, sent, nil)
+		after, won, err := a.swap(ctx, key("u1"), &own, sent, nil)
 		if err != nil || !won || after.tomb == nil {
 			t.Errorf("made %v, %+v, %v", won, after, err)
 		}

@@ -45,7 +45,7 @@ func (r *Registry) Register(ctx context.Context, i federation.Instance, opts Put
 	call, cancel := context.WithTimeout(ctx, r.timing.Write)
 	defer cancel()
 	var t tries
-	defer r.auditSlots.release(&t)
+	defer r.slots.release(&t)
 	err := r.lease.waitHeld(call)
 	var stored record
 	again := false // it says nothing new
@@ -164,7 +164,7 @@ func (r *Registry) change(ctx context.Context, key federation.Key, action string
 	call, cancel := context.WithTimeout(ctx, r.timing.Write)
 	defer cancel()
 	var t tries
-	defer r.auditSlots.release(&t)
+	defer r.slots.release(&t)
 	stored, err := r.afterQueued(call, key, &t, write{
 		action: action, actor: opts.Actor, allow: opts.Allow,
 		decide: func(current record, _ func(string) bool) (decision, error) {

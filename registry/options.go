@@ -57,7 +57,7 @@ type Options struct {
 	Edges                EdgeSink // optional
 	Log                  *slog.Logger
 	// Changes gets a line for each change that somebody has asked for, with who that was; nil:
-	// none. It outlasts the audit entries in etcd.
+	// none. It outlasts the history in etcd.
 	Changes *slog.Logger
 	// Probe reports whether the instance answers this edge. It is asked
 	// before an instance whose owner is gone is adopted unasked, and about
@@ -121,8 +121,6 @@ type Timing struct {
 	// SpaceTurn is how long the repair of a full database is left to one edge, before it is the
 	// next one's turn. 5 min.
 	SpaceTurn time.Duration
-	// Audit is how long audit entries stay. 7 days.
-	Audit time.Duration
 	// CacheAfter is how long etcd may take to begin answering at start
 	// before the cached snapshot is used. 1 s.
 	CacheAfter time.Duration
@@ -149,7 +147,6 @@ func (t Timing) withDefaults() Timing {
 		{&t.ReplayAge, 24 * time.Hour},
 		{&t.Space, 10 * time.Second},
 		{&t.SpaceTurn, 5 * time.Minute},
-		{&t.Audit, 7 * 24 * time.Hour},
 		{&t.CacheAfter, time.Second},
 		{&t.CacheEvery, 30 * time.Second},
 		{&t.Save, time.Second},
@@ -200,7 +197,7 @@ func (o Options) validate() error {
 	for name, d := range map[string]time.Duration{
 		"write": o.Timing.Write, "progress": o.Timing.Progress, "adopt grace": o.Timing.AdoptGrace, "adopt tier": o.Timing.AdoptTier,
 		"orphan probe": o.Timing.OrphanProbe, "stale probe": o.Timing.StaleProbe, "replay age": o.Timing.ReplayAge,
-		"audit": o.Timing.Audit, "space": o.Timing.Space, "space turn": o.Timing.SpaceTurn,
+		"space": o.Timing.Space, "space turn": o.Timing.SpaceTurn,
 		"cache after": o.Timing.CacheAfter, "cache every": o.Timing.CacheEvery, "save": o.Timing.Save, "backoff": o.Timing.BackoffMax,
 	} {
 		if d < 0 {

@@ -79,8 +79,8 @@ func TestKeyspace(t *testing.T) {
 			t.Errorf("%s is outside of what is watched, %s to %s", name, k.edges, k.end)
 		}
 	}
-	if name := k.auditSlot("a", 7); name >= k.edges && name < k.end {
-		t.Errorf("the audit at %s is watched", name)
+	if name := k.receipt("a", 7); name >= k.edges && name < k.end {
+		t.Errorf("the receipt at %s is watched", name)
 	}
 	for _, name := range []string{"/grayfed/v1/instances/s", "/grayfed/v1/instances/s/i/j", "/grayfed/v1/instances//i", "/other/v1/instances/s/i"} {
 		if got, err := k.instanceKey(name); err == nil {

@@ -275,11 +275,11 @@ func TestQueueWithoutDisk(t *testing.T) {
 
 func TestQueuedWritesKeepTheirSlots(t *testing.T) {
 	t.Parallel()
-	const high = auditEntries + 5
-	var slots auditSlots
+	const high = minSlots + 5
+	var slots receiptSlots
 	slots.init([]*queuedWrite{{tries: tries{id: 1, slot: 7}}, {tries: tries{id: 2, slot: high}}})
 	taken := map[uint64]bool{7: true, high: true}
-	for range 2 * auditEntries {
+	for range 2 * minSlots {
 		var next tries
 		slots.take(&next)
 		if taken[next.slot] {

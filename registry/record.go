@@ -67,11 +67,14 @@ type storedTombstone struct {
 }
 
 // encode returns the stored form of an instance or a tombstone.
-func (r record) encode() ([]byte, error) {
+func (r record) encode(by federation.Attribution) ([]byte, error) {
 	if r.instance != nil {
-		return federation.EncodeInstance(r.instance)
+		return federation.EncodeAttributed(r.instance, by)
 	}
-	return json.Marshal(storedTombstone{Schema: federation.Schema, Tombstone: r.tomb})
+	return json.Marshal(map[string]any{"schema": federation.Schema, "tombstone": struct {
+		*tombstone
+		Stamp federation.StoredStamp `json:"stamp"` // hides the tombstone's
+	}{r.tomb, federation.StoredStamp{Stamp: r.tomb.Stamp, Attribution: by}}})
 }
 
 var tombstoneMark = []byte(`"tombstone"`)

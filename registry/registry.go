@@ -37,13 +37,13 @@ type Registry struct {
 	relay          atomic.Pointer[func(ctx context.Context, key federation.Key) error]
 	edgeAlive      atomic.Pointer[func(id string) bool]
 
-	lease      edgeLease
-	tombstones sharedLease
-	audits     sharedLease
-	auditSlots auditSlots
-	reads      chan struct{} // bounds reads on behalf of heartbeats
-	relayed    chan federation.Key
-	refused    chan federation.Key // heartbeats of instances that another edge owns
+	lease       edgeLease
+	expiry      sharedLease // of tombstones and receipts
+	historyTurn *time.Timer // fires when the next History call may begin
+	slots       receiptSlots
+	reads       chan struct{} // bounds reads on behalf of heartbeats
+	relayed     chan federation.Key
+	refused     chan federation.Key // heartbeats of instances that another edge owns
 
 	ready     chan struct{} // closed when the sink has a first snapshot
 	readyOnce sync.Once
@@ -66,32 +66,32 @@ func New(opts Options) (*Registry, error) {
 		return nil, err
 	}
 	r := &Registry{
-		opts:      opts,
-		timing:    opts.Timing,
-		client:    opts.Client,
-		keys:      newKeyspace(opts.Prefix),
-		self:      opts.Self.ID,
-		log:       opts.Log,
-		reads:     make(chan struct{}, 16),
-		relayed:   make(chan federation.Key, relayedQueue),
-		refused:   make(chan federation.Key, relayedQueue),
-		ready:     make(chan struct{}),
-		sweepKick: make(chan struct{}, 1),
-		lostKick:  make(chan struct{}, 1),
-		names:     make(intern),
-		view:      newView(opts.Self.ID),
+		opts:        opts,
+		timing:      opts.Timing,
+		client:      opts.Client,
+		keys:        newKeyspace(opts.Prefix),
+		self:        opts.Self.ID,
+		log:         opts.Log,
+		reads:       make(chan struct{}, 16),
+		relayed:     make(chan federation.Key, relayedQueue),
+		refused:     make(chan federation.Key, relayedQueue),
+		ready:       make(chan struct{}),
+		sweepKick:   make(chan struct{}, 1),
+		lostKick:    make(chan struct{}, 1),
+		historyTurn: time.NewTimer(0),
+		names:       make(intern),
+		view:        newView(opts.Self.ID),
 	}
 	r.lease.kick = make(chan struct{}, 1)
 	r.lease.changed = make(chan struct{})
 	r.pending.init()
-	// A tombstone outlives any replay twice over: the clock that ages a
+	// A tombstone or receipt outlives any replay twice over: the clock that ages a
 	// queued write and etcd's need not agree.
-	r.tombstones = sharedLease{client: r.client, life: 2 * r.timing.ReplayAge}
-	r.audits = sharedLease{client: r.client, life: r.timing.Audit}
+	r.expiry = sharedLease{client: r.client, life: 2 * r.timing.ReplayAge}
 	if unreadable, err := r.pending.load(opts.QueuePath); err != nil {
 		r.log.Warn("writes that an earlier process queued for etcd cannot be read", "path", opts.QueuePath, "lost", unreadable, "error", err)
 	}
-	r.auditSlots.init(r.pending.inOrder())
+	r.slots.init(r.pending.inOrder())
 	if err := newMetrics(opts.Registerer, r); err != nil {
 		return nil, err
 	}

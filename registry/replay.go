@@ -50,7 +50,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 		if next.instance != nil {
 			next.instance.Revision, next.instance.Fingerprint = 0, federation.Fingerprint{}
 		}
-		r.auditSlots.take(t)
+		r.slots.take(t)
 		added, err := r.pending.add(behind, &queuedWrite{
 			key: key, stamp: stamp, taken: time.Now().Round(0), action: action, actor: opts.Actor,
 			change: c, seen: known.instance, next: next, turn: make(chan struct{}, 1),
@@ -167,7 +167,7 @@ func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 	if !errors.Is(err, errNotReplayed) {
 		r.pending.end(w, err == nil)
 		if err == nil {
-			r.auditSlots.release(&w.tries)
+			r.slots.release(&w.tries)
 		}
 		return err
 	}
@@ -185,7 +185,7 @@ func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 		r.pending.setDropped(w.key, w.change.registered)
 	}
 	r.pending.end(w, true)
-	r.auditSlots.release(&w.tries)
+	r.slots.release(&w.tries)
 	r.anticipate(w.key)
 	return nil
 }

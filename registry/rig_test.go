@@ -76,7 +76,7 @@ func fast() Timing {
 	return Timing{
 		EdgeLease: 20 * time.Second, Write: 30 * time.Second, Progress: 300 * time.Millisecond,
 		AdoptGrace: 50 * time.Millisecond, AdoptTier: 300 * time.Millisecond, OrphanProbe: 100 * time.Millisecond, StaleProbe: 100 * time.Millisecond,
-		ReplayAge: time.Hour, Audit: time.Hour, CacheAfter: 100 * time.Millisecond, CacheEvery: 20 * time.Millisecond,
+		ReplayAge: time.Hour, CacheAfter: 100 * time.Millisecond, CacheEvery: 20 * time.Millisecond,
 		Save: 30 * time.Second, BackoffMax: 50 * time.Millisecond,
 	}
 }

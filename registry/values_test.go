@@ -2,12 +2,9 @@ package registry
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/grayfed/grayfed/federation"
 )
@@ -107,52 +104,4 @@ func encoded(t *testing.T, i federation.Instance) string {
 		t.Fatal(err)
 	}
 	return string(data)
-}
-
-func TestEveryWriteLeavesAnAuditEntry(t *testing.T) {
-	t.Parallel()
-	ctx := context.Background()
-	r := newRig(t)
-	a := r.start("a", "az1", "east")
-	i := instance("u1", "az1")
-	stored, err := a.Register(ctx, i, PutOptions{Actor: "alice"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := a.Drain(ctx, key("u1"), PutOptions{Actor: strings.Repeat("x", 300)}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := a.Deregister(ctx, key("u1"), PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	for line, times := range map[string]int{
-		"instance changed": 2, "instance=user-service/u1 change=register by=alice": 1, "instance=user-service/u1 change=drain by=xxx": 1,
-	} {
-		if got := a.log.count(line); got != times {
-			t.Errorf("logged %q %d times, want %d", line, got, times)
-		}
-	}
-	resp, err := r.raw.Get(ctx, r.keys.audit+"a/", clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend))
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := []struct{ action, actor string }{{"register", "alice"}, {"drain", strings.Repeat("x", 256)}, {"deregister", "edge a"}}
-	if len(resp.Kvs) != len(want) {
-		t.Fatalf("%d entries, want %d", len(resp.Kvs), len(want))
-	}
-	for n, kv := range resp.Kvs {
-		var e AuditEntry
-		if err := json.Unmarshal(kv.Value, &e); err != nil {
-			t.Fatal(err)
-		}
-		if e.Action != want[n].action || e.Actor != want[n].actor || e.Key != key("u1") || e.Stamp.Origin != "a" || e.At.IsZero() || e.Schema != federation.Schema {
-			t.Errorf("entry %d: %+v", n, e)
-		}
-		if kv.Lease == 0 {
-			t.Error("an entry stays for ever")
-		}
-		if n == 0 && (e.Stamp != stored.Stamp || kv.ModRevision != stored.Revision) {
-			t.Errorf("the entry of %s at %d is %s at %d", stored.Stamp, stored.Revision, e.Stamp, kv.ModRevision)
-		}
-	}
 }

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,9 +17,11 @@ import (
 // maxTries bounds the compare-and-swap of one write.
 const maxTries = 16
 
+const maxAuthorBytes = 256
+
 // write is one write of one key.
 type write struct {
-	action string               // for the audit
+	action string               // for the history
 	actor  string               // who asked; this edge when empty
 	allow  func(size int) error // of PutOptions
 	// known, when its mod is not 0, spares the first read.
@@ -41,7 +44,7 @@ type decision struct {
 }
 
 // tries keeps track of the transactions of one write. Each try puts the write's id into the
-// write's own slot of the audit, in the transaction that writes the key. So the slot shows that a try
+// write's own receipt slot, in the transaction that writes the key. So the slot shows that a try
 // was made whose answer was lost, whatever others have written to the key since.
 type tries struct {
 	id   uint64 // 0: it has no slot yet
@@ -61,7 +64,7 @@ type try struct {
 // that etcd holds now, or the one that it wrote, if others have written since.
 func (r *Registry) perform(ctx context.Context, key federation.Key, w write) (record, error) {
 	var t tries
-	defer r.auditSlots.release(&t)
+	defer r.slots.release(&t)
 	return r.resume(ctx, key, w, &t)
 }
 
@@ -69,7 +72,7 @@ func (r *Registry) perform(ctx context.Context, key federation.Key, w write) (re
 // earlier tries, if there were any. After [ErrUnavailable] the write can be resumed again
 // with t. Whoever has t releases its slot.
 func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *tries) (record, error) {
-	r.auditSlots.take(t)
+	r.slots.take(t)
 	name := r.keys.instance(key)
 	what := w.action + " " + key.String()
 	wait := backoff{max: 100 * time.Millisecond}
@@ -102,7 +105,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 		}
 		sent := t.lost
 		if sent == nil || sent.mod != current.mod {
-			if sent, err = r.newTry(d, current); err != nil {
+			if sent, err = r.newTry(w, d, current); err != nil {
 				return record{}, fmt.Errorf("%s: %w", what, err)
 			}
 		} // else the lost one is sent again: etcd makes one of the two at most
@@ -112,7 +115,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 			}
 			w.allow = nil
 		}
-		after, won, err := r.swap(ctx, key, w, t, sent, living)
+		after, won, err := r.swap(ctx, key, t, sent, living)
 		switch {
 		case err == nil && won:
 			r.logChange(key, w, after)
@@ -127,8 +130,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 		default:
 			t.lost, have, failed = sent, false, err
 			if leaseGone(err) {
-				r.tombstones.drop()
-				r.audits.drop()
+				r.expiry.drop()
 			}
 			if ctx.Err() != nil {
 				return record{}, unavailable(ctx, what, err)
@@ -147,52 +149,53 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 // logChange logs a change that somebody has asked for. Edges adopt instances by themselves, thousands
 // at once.
 func (r *Registry) logChange(key federation.Key, w write, after record) {
-	if w.actor != "" && w.action != "adopt" {
+	if w.actor != "" {
 		r.opts.Changes.Info("instance changed", "instance", key.String(), "change", w.action, "by", w.actor, "revision", after.mod)
 	}
 }
 
 // newTry gives a decision its stamp, which is above that of the record that it replaces.
-func (r *Registry) newTry(d decision, current record) (*try, error) {
+func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
 	r.opts.Clock.Witness(current.stamp().Lamport)
 	stamp, err := r.opts.Clock.Tick()
 	if err != nil {
 		return nil, err
 	}
 	d.next = d.next.withStamp(stamp)
-	value, err := d.next.encode()
+	author := cmp.Or(w.actor, "edge "+r.self)
+	value, err := d.next.encode(federation.Attribution{
+		Action: w.action, Author: author[:min(len(author), maxAuthorBytes)], Time: time.Now().UTC().Truncate(time.Millisecond),
+	})
 	if err != nil {
 		return nil, err
 	}
 	return &try{decision: d, value: value, mod: current.mod}, nil
 }
 
-// swap makes one transaction: the write and its audit entry, if the key is
+// swap makes one transaction: the write and its receipt, if the key is
 // still what it was. When it is not, swap returns what it is instead, unless the lost try
 // of the same write has changed it.
-func (r *Registry) swap(ctx context.Context, key federation.Key, w write, t *tries, sent *try, living map[string]bool) (after record, won bool, err error) {
+func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent *try, living map[string]bool) (after record, won bool, err error) {
 	name := r.keys.instance(key)
-	var opts []clientv3.OpOption
-	if sent.next.tomb != nil {
-		lease, err := r.tombstones.get(ctx)
-		if err != nil {
-			return record{}, false, err
-		}
-		opts = append(opts, clientv3.WithLease(lease))
-	}
-	auditPut, err := r.audit(ctx, key, sent.next.stamp(), w, t)
+	lease, err := r.expiry.get(ctx)
 	if err != nil {
 		return record{}, false, err
 	}
+	var opts []clientv3.OpOption
+	if sent.next.tomb != nil {
+		opts = append(opts, clientv3.WithLease(lease))
+	}
+	slot := r.keys.receipt(r.self, t.slot)
+	proof, _ := json.Marshal(receipt{Write: t.id, Stamp: sent.next.stamp()}) // cannot fail
 	compares := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(name), "=", sent.mod)}
-	otherwise := []clientv3.Op{clientv3.OpGet(name), clientv3.OpGet(r.keys.auditSlot(r.self, t.slot))}
+	otherwise := []clientv3.Op{clientv3.OpGet(name), clientv3.OpGet(slot)}
 	if sent.absent != "" {
 		owner := r.keys.edge(sent.absent)
 		compares = append(compares, clientv3.Compare(clientv3.CreateRevision(owner), "=", 0))
 		otherwise = append(otherwise, clientv3.OpGet(owner, clientv3.WithKeysOnly()))
 	}
 	resp, err := r.client.Txn(clientv3.WithRequireLeader(ctx)).If(compares...).
-		Then(clientv3.OpPut(name, string(sent.value), opts...), auditPut).
+		Then(clientv3.OpPut(name, string(sent.value), opts...), clientv3.OpPut(slot, string(proof), clientv3.WithLease(lease))).
 		Else(otherwise...).
 		Commit()
 	if err != nil {
@@ -215,9 +218,9 @@ func (r *Registry) lookForLost(ctx context.Context, name string, t *tries) (reco
 	if t.lost == nil {
 		return record{}, nil
 	}
-	resp, err := r.client.Get(clientv3.WithRequireLeader(ctx), r.keys.auditSlot(r.self, t.slot))
+	resp, err := r.client.Get(clientv3.WithRequireLeader(ctx), r.keys.receipt(r.self, t.slot))
 	if err != nil {
-		return record{}, fmt.Errorf("read audit slot from etcd: %w", err)
+		return record{}, fmt.Errorf("read receipt from etcd: %w", err)
 	}
 	return t.made(name, resp.Kvs, t.lost), nil
 }
@@ -225,7 +228,7 @@ func (r *Registry) lookForLost(ctx context.Context, name string, t *tries) (reco
 // made returns what a try has written, if the write's slot has its id: the lost one, or the one
 // that was sent just now, which may have arrived twice.
 func (t *tries) made(name string, slot []*mvccpb.KeyValue, sent *try) record {
-	var entry AuditEntry
+	var entry receipt
 	if len(slot) == 0 || json.Unmarshal(slot[0].Value, &entry) != nil || entry.Write != t.id {
 		return record{}
 	}

@@ -24,7 +24,7 @@ var mayImport = map[string][]string{
 	"federation/wait":        {},
 	"federation/guard":       {},
 	"federation/gossip":      {"federation", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
-	"registry":               {"federation", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3", "go.uber.org/zap", "google.golang.org/grpc"},
+	"registry":               {"federation", "federation/wait", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3", "go.uber.org/zap", "google.golang.org/grpc"},
 	"registry/dns":           {"federation", "federation/guard", "federation/wait", "github.com/miekg/dns"},
 	"edge/exchange":          {},
 	"edge/socket":            {"golang.org/x/sys/unix"},
