@@ -18,7 +18,7 @@ func TestAllChangesAreLogged(t *testing.T) {
 	for n := range logging.Burst + 5 {
 		id := fmt.Sprintf("u%d", n)
 		register(t, r.api, federation.Key{Service: "users", ID: id}, api.Registration{Zone: "az1", Address: "127.0.0.1:9999"})
-		line := fmt.Sprintf(`"msg":"instance changed","instance":"users/%s","change":"register","by":"127.0.0.1"`, id)
+		line := fmt.Sprintf(`"msg":"instance changed","instance":"users/%s","action":"register","author":"127.0.0.1"`, id)
 		eventually(t, "logged", func() error {
 			if !strings.Contains(r.log.String(), line) {
 				return fmt.Errorf("the log lacks %s", line)

@@ -38,11 +38,11 @@ func TestEveryWriteNamesItsAuthor(t *testing.T) {
 	ctx := t.Context()
 	r := newRig(t)
 	a, b := r.start("a", "az1", "east"), r.start("b", "az1", "east")
-	stored, err := a.Register(ctx, instance("u1", "az1"), PutOptions{Actor: "alice"})
+	stored, err := a.Register(ctx, instance("u1", "az1"), PutOptions{Author: "alice"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Drain(ctx, key("u1"), PutOptions{Actor: strings.Repeat("x", 300)}); err != nil {
+	if _, err := a.Drain(ctx, key("u1"), PutOptions{Author: strings.Repeat("x", 300)}); err != nil {
 		t.Fatal(err)
 	}
 	a.stop()
@@ -51,7 +51,7 @@ func TestEveryWriteNamesItsAuthor(t *testing.T) {
 		t.Fatal(err)
 	}
 	for line, times := range map[string]int{
-		"instance changed": 2, "instance=user-service/u1 change=register by=alice": 1, "instance=user-service/u1 change=drain by=xxx": 1,
+		"instance changed": 2, "instance=user-service/u1 action=register author=alice": 1, "instance=user-service/u1 action=drain author=xxx": 1,
 	} {
 		if got := a.log.count(line) + b.log.count(line); got != times {
 			t.Errorf("logged %q %d times, want %d", line, got, times)
@@ -126,7 +126,7 @@ func TestHistoryDuringAndAfterAnOutage(t *testing.T) {
 	r := newRig(t)
 	b := r.start("b", "az2", "east")
 	a := outage(t, r, []string{"u1"}, lasting)
-	if _, err := a.Drain(t.Context(), key("u1"), PutOptions{Actor: "alice"}); err != nil {
+	if _, err := a.Drain(t.Context(), key("u1"), PutOptions{Author: "alice"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.History(t.Context(), key("u1"), 1); !errors.Is(err, ErrUnavailable) {

@@ -31,7 +31,7 @@ func TestAnInstanceLives(t *testing.T) {
 		t.Errorf("the second write is %s at %d, the first %s at %d", second.Stamp, second.Revision, first.Stamp, first.Revision)
 	}
 
-	drained, err := b.Drain(ctx, key("u1"), PutOptions{Actor: "ops"})
+	drained, err := b.Drain(ctx, key("u1"), PutOptions{Author: "ops"})
 	if err != nil || !drained.Draining || drained.Owner != "a" || drained.Version != "v2" || drained.Stamp.Origin != "b" {
 		t.Errorf("drained %+v, %v", drained, err)
 	}

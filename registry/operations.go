@@ -16,8 +16,8 @@ type PutOptions struct {
 	// IfMatch, when not 0, is the revision that the instance must have:
 	// ErrPreconditionFailed when it has another or is not registered.
 	IfMatch int64
-	// Actor says who asked, for the audit: at most 256 bytes are kept.
-	Actor string
+	// Author says who asked, for the audit: at most 256 bytes are kept.
+	Author string
 	// Allow is asked once before something is written to etcd, with its size in bytes. The write
 	// ends with its error. nil allows everything. It is not asked about what is queued.
 	Allow func(size int) error
@@ -53,7 +53,7 @@ func (r *Registry) Register(ctx context.Context, i federation.Instance, opts Put
 		err = unavailable(ctx, "register "+i.String(), err)
 	} else {
 		stored, err = r.afterQueued(call, i.Key, &t, write{
-			action: "register", actor: opts.Actor, allow: opts.Allow, replaces: true,
+			action: "register", author: opts.Author, allow: opts.Allow, replaces: true,
 			decide: func(current record, living func(string) bool) (decision, error) {
 				d, err := r.decideRegister(call, i, opts, current, living)
 				again = errors.Is(err, errUnchanged)
@@ -166,7 +166,7 @@ func (r *Registry) change(ctx context.Context, key federation.Key, action string
 	var t tries
 	defer r.slots.release(&t)
 	stored, err := r.afterQueued(call, key, &t, write{
-		action: action, actor: opts.Actor, allow: opts.Allow,
+		action: action, author: opts.Author, allow: opts.Allow,
 		decide: func(current record, _ func(string) bool) (decision, error) {
 			if err := precondition(current, opts); err != nil {
 				return decision{}, err

@@ -20,7 +20,7 @@ type queuedWrite struct {
 	stamp  federation.Stamp // of when it was accepted
 	taken  time.Time        // wall clock: the other stands still while the machine sleeps
 	action string
-	actor  string
+	author string
 	change change
 	seen   *federation.Instance // what its writer saw at the key; nil: nothing
 	next   record               // what its writer was told that the key will hold

@@ -27,7 +27,7 @@ type queuedLine struct {
 	Stamp      federation.Stamp          `json:"stamp,omitzero"`
 	Taken      time.Time                 `json:"taken,omitzero"`
 	Action     string                    `json:"action,omitempty"`
-	Actor      string                    `json:"actor,omitempty"`
+	Author     string                    `json:"actor,omitempty"`
 	Registered *federation.Instance      `json:"registered,omitempty"`
 	Removed    bool                      `json:"removed,omitempty"`
 	Update     federation.InstanceUpdate `json:"update,omitzero"`
@@ -36,7 +36,7 @@ type queuedLine struct {
 
 func (w *queuedWrite) encode() ([]byte, error) {
 	line, err := json.Marshal(queuedLine{
-		ID: w.tries.id, Slot: w.tries.slot, Key: w.key, Stamp: w.stamp, Taken: w.taken, Action: w.action, Actor: w.actor,
+		ID: w.tries.id, Slot: w.tries.slot, Key: w.key, Stamp: w.stamp, Taken: w.taken, Action: w.action, Author: w.author,
 		Registered: w.change.registered, Removed: w.change.removed, Update: w.change.update, Seen: w.seen,
 	})
 	return append(line, '\n'), err
@@ -51,7 +51,7 @@ func decodeQueued(line []byte) (*queuedWrite, error) {
 		return nil, err
 	}
 	w := &queuedWrite{
-		key: l.Key, stamp: l.Stamp, taken: l.Taken, action: l.Action, actor: l.Actor,
+		key: l.Key, stamp: l.Stamp, taken: l.Taken, action: l.Action, author: l.Author,
 		change: change{registered: l.Registered, removed: l.Removed, update: l.Update}, seen: l.Seen,
 		line: line, turn: make(chan struct{}, 1), closed: true,
 		tries: tries{id: l.ID, slot: l.Slot, lost: &try{mod: -1}},

@@ -175,7 +175,7 @@ func drains(t *testing.T, q *replayQueue, file *queueFile, id string, lamport in
 	t.Helper()
 	i := instance(id, "az1")
 	w := &queuedWrite{
-		key: i.Key, stamp: federation.Stamp{Lamport: uint64(lamport), Origin: "a"}, actor: strings.Repeat("x", 10_000),
+		key: i.Key, stamp: federation.Stamp{Lamport: uint64(lamport), Origin: "a"}, author: strings.Repeat("x", 10_000),
 		change: change{update: federation.InstanceUpdate{Draining: new(true)}}, seen: &i,
 	}
 	if added, err := q.add(q.held(w.key), w, &tries{id: uint64(lamport)}); err != nil || !added {

@@ -52,7 +52,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 		}
 		r.slots.take(t)
 		added, err := r.pending.add(behind, &queuedWrite{
-			key: key, stamp: stamp, taken: time.Now().Round(0), action: action, actor: opts.Actor,
+			key: key, stamp: stamp, taken: time.Now().Round(0), action: action, author: opts.Author,
 			change: c, seen: known.instance, next: next, turn: make(chan struct{}, 1),
 		}, t)
 		if added {
@@ -158,7 +158,7 @@ func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 	}
 	var stored record
 	_, err := r.resume(ctx, w.key, write{
-		action: w.action, actor: w.actor, replaces: w.change.registered != nil || w.change.removed,
+		action: w.action, author: w.author, replaces: w.change.registered != nil || w.change.removed,
 		decide: func(current record, _ func(string) bool) (decision, error) {
 			stored = current
 			return r.decideReplay(w, current)

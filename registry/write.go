@@ -22,7 +22,7 @@ const maxAuthorBytes = 256
 // write is one write of one key.
 type write struct {
 	action string               // for the history
-	actor  string               // who asked; this edge when empty
+	author string               // who asked; this edge when empty
 	allow  func(size int) error // of PutOptions
 	// known, when its mod is not 0, spares the first read.
 	known record
@@ -149,8 +149,8 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 // logChange logs a change that somebody has asked for. Edges adopt instances by themselves, thousands
 // at once.
 func (r *Registry) logChange(key federation.Key, w write, after record) {
-	if w.actor != "" {
-		r.opts.Changes.Info("instance changed", "instance", key.String(), "change", w.action, "by", w.actor, "revision", after.mod)
+	if w.author != "" {
+		r.opts.Changes.Info("instance changed", "instance", key.String(), "action", w.action, "author", w.author, "revision", after.mod)
 	}
 }
 
@@ -162,7 +162,7 @@ func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
 		return nil, err
 	}
 	d.next = d.next.withStamp(stamp)
-	author := cmp.Or(w.actor, "edge "+r.self)
+	author := cmp.Or(w.author, "edge "+r.self)
 	value, err := d.next.encode(federation.Attribution{
 		Action: w.action, Author: author[:min(len(author), maxAuthorBytes)], Time: time.Now().UTC().Truncate(time.Millisecond),
 	})

@@ -309,7 +309,7 @@ func (s *Server) checkEmptyBody(r *request) error {
 
 // writeOptions reads the preconditions (RFC 9110, 13.1). The revision is a strong entity tag.
 func (s *Server) writeOptions(r *request) (registry.PutOptions, error) {
-	options := registry.PutOptions{Actor: r.actor}
+	options := registry.PutOptions{Author: r.actor}
 	if r.token.services != nil {
 		options.Allow = func(size int) error { return s.writes.allow(r.key().Service, size) }
 	}

@@ -237,7 +237,7 @@ func (m *memory) heard() []federation.Key {
 // begin is called with the lock held.
 func (m *memory) begin(key federation.Key, o registry.PutOptions) error {
 	m.calls++
-	m.actors = append(m.actors, o.Actor)
+	m.actors = append(m.actors, o.Author)
 	if m.err != nil {
 		return m.err
 	}
