@@ -17,6 +17,7 @@ import (
 	"github.com/grayfed/grayfed/federation/gossip"
 	"github.com/grayfed/grayfed/registry"
 	"github.com/grayfed/grayfed/registry/dns"
+	"github.com/grayfed/grayfed/registry/etcd"
 )
 
 func (e *Edge) newMonitor(context.Context) (err error) {
@@ -57,7 +58,7 @@ func (e *Edge) newRegistry(context.Context) error {
 	if err != nil {
 		return err
 	}
-	client, err := registry.Connect(registry.ConnectOptions{
+	client, err := etcd.Connect(etcd.Options{
 		Endpoints: c.Endpoints, TLS: etcdTLS.Config,
 		Username: c.Username, Password: password, DialTimeout: c.DialTimeout,
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // sweepWorkers bounds how many instances are probed and adopted at a time.
@@ -19,7 +20,7 @@ const sweepWorkers = 32
 // probes the stale instances of this edge.
 func (r *Registry) sweep(ctx context.Context) {
 	s := sweeper{Registry: r, found: make(map[federation.Key]*stray)}
-	due := time.NewTimer(jitter(r.timing.AdoptGrace))
+	due := time.NewTimer(wait.Jitter(r.timing.AdoptGrace))
 	defer due.Stop()
 	for {
 		select {
@@ -29,7 +30,7 @@ func (r *Registry) sweep(ctx context.Context) {
 			s.look(time.Now())
 		case <-due.C:
 			s.round(ctx)
-			due.Reset(jitter(r.timing.AdoptGrace))
+			due.Reset(wait.Jitter(r.timing.AdoptGrace))
 		}
 	}
 }
@@ -152,13 +153,13 @@ func (s *sweeper) tend(ctx context.Context, st *stray, now time.Time) {
 		s.expire(ctx, i)
 	case s.ownsStale(i):
 		if !now.Before(st.probeAt) {
-			st.probeAt = now.Add(jitter(s.timing.StaleProbe))
+			st.probeAt = now.Add(wait.Jitter(s.timing.StaleProbe))
 			s.probeStale(ctx, i)
 		}
 	case orphan && s.opts.Now().Sub(i.OrphanedAt) > s.opts.OrphanTTL:
 		err = s.bury(ctx, i)
 	case s.eligible(st, age, orphan) && !now.Before(st.probeAt):
-		st.probeAt = now.Add(jitter(s.timing.OrphanProbe))
+		st.probeAt = now.Add(wait.Jitter(s.timing.OrphanProbe))
 		if s.probe(ctx, i) {
 			err = s.adoptWithin(ctx, i)
 		}
@@ -196,7 +197,7 @@ func (s *sweeper) adoptWithin(ctx context.Context, i *federation.Instance) error
 // faster or the owner is back. By heartbeat, an owner that is dead by gossip
 // is gone enough; by probe, only one without a lease is.
 func (r *Registry) adopt(ctx context.Context, i *federation.Instance, reason string) error {
-	if err := r.lease.waitHeld(ctx); err != nil {
+	if err := r.lease.Wait(ctx); err != nil {
 		return unavailable(ctx, "adopt "+i.String(), err)
 	}
 	var before *federation.Instance // nil: there is nothing to adopt

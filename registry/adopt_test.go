@@ -246,10 +246,7 @@ func TestDuplicateEdgeIsRefused(t *testing.T) {
 		case <-second.done:
 			running = false
 		case <-renew.C:
-			select {
-			case first.lease.kick <- struct{}{}:
-			default: // it is about to
-			}
+			first.lease.Recheck()
 		}
 	}
 	if !errors.Is(second.err, ErrDuplicateEdge) {
@@ -308,13 +305,12 @@ func TestLeaseIsRenewed(t *testing.T) {
 	r := newRig(t)
 	a := r.start("a", "az1", "east")
 	state := func() (clientv3.LeaseID, time.Time) {
-		a.lease.mu.Lock()
-		defer a.lease.mu.Unlock()
-		return a.lease.id, a.lease.until
+		id, until, _ := a.lease.Get()
+		return id, until
 	}
 	id, before := state()
 	for range 3 {
-		a.lease.kick <- struct{}{}
+		a.lease.Recheck()
 		eventually(t, "renewed", func() bool {
 			_, until := state()
 			renewed := until.After(before)

@@ -46,8 +46,8 @@ func (r *rig) fillSteadily(a, b *node) (markB int64) {
 		if err := r.fill(); err != nil {
 			r.Fatalf("write refused in interval %d: %v", interval, err)
 		}
-		markA = a.nextMark(r.Context(), markA)
-		markB = b.nextMark(r.Context(), markB)
+		markA = a.compactor.Step(r.Context(), markA)
+		markB = b.compactor.Step(r.Context(), markB)
 	}
 	return markB
 }
@@ -77,9 +77,9 @@ func TestCompactionGoesOnAfterRestore(t *testing.T) {
 	t.Parallel()
 	r := smallEtcd(t, 2<<20)
 	a := r.node("a", "az1", "east", compacting)
-	mark := a.nextMark(t.Context(), 0)
+	mark := a.compactor.Step(t.Context(), 0)
 	later := mark + 1000 // of the etcd that was
-	if got := a.nextMark(t.Context(), later); got != mark {
+	if got := a.compactor.Step(t.Context(), later); got != mark {
 		t.Errorf("goes on from revision %d, want %d", got, mark)
 	}
 	if n := a.log.count("etcd is not compacted"); n != 0 {

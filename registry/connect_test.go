@@ -14,42 +14,16 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/grayfed/grayfed/edge/certs"
+	"github.com/grayfed/grayfed/registry/etcd"
 	"github.com/grayfed/grayfed/registry/etcdtest"
 )
-
-func TestConnectRefusesBadOptions(t *testing.T) {
-	t.Parallel()
-	secure := []string{"https://127.0.0.1:2379"}
-	for want, o := range map[string]ConnectOptions{
-		"no endpoint":           {},
-		"allowed http":          {Endpoints: []string{"127.0.0.1:2379"}},
-		"all http or all https": {Endpoints: []string{"http://127.0.0.1:1", "https://127.0.0.1:2"}},
-		"need TLS":              {Endpoints: secure},
-		"password go together":  {Endpoints: secure, Username: "x"},
-		"dial timeout":          {Endpoints: secure, DialTimeout: -1},
-	} {
-		client, err := Connect(o)
-		if err == nil {
-			_ = client.Close()
-		}
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%+v: %v, want %q", o, err, want)
-		}
-	}
-}
 
 // A user's client is made while etcd is away, and works once it is back.
 func TestConnectWithUserDoesNotWaitForEtcd(t *testing.T) {
@@ -70,8 +44,8 @@ func TestConnectWithUserDoesNotWaitForEtcd(t *testing.T) {
 	}
 	g := newGate(t, etcdtest.Address(server))
 	g.shut()
-	o := ConnectOptions{Endpoints: []string{"http://" + g.addr()}, Username: "root", Password: password("s3cret")}
-	client, err := Connect(o)
+	o := etcd.Options{Endpoints: []string{"http://" + g.addr()}, Username: "root", Password: password("s3cret")}
+	client, err := etcd.Connect(o)
 	if err != nil {
 		t.Fatalf("without etcd: %v", err)
 	}
@@ -86,56 +60,13 @@ func TestConnectWithUserDoesNotWaitForEtcd(t *testing.T) {
 	eventually(t, "watched", a.has("u1"))
 
 	o.Password = password("wrong")
-	stranger, err := Connect(o)
+	stranger, err := etcd.Connect(o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = stranger.Close() })
 	if _, err := stranger.Get(ctx, "x"); err == nil {
 		t.Error("a wrong password was let in")
-	}
-}
-
-// etcd34 grants a token only to calls without one, and answers only calls with the one granted.
-type etcd34 struct {
-	etcdserverpb.UnimplementedAuthServer
-	etcdserverpb.UnimplementedKVServer
-}
-
-func (etcd34) Authenticate(ctx context.Context, _ *etcdserverpb.AuthenticateRequest) (*etcdserverpb.AuthenticateResponse, error) {
-	if len(metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)) > 0 {
-		return nil, rpctypes.ErrGRPCInvalidAuthToken
-	}
-	return &etcdserverpb.AuthenticateResponse{Token: "granted"}, nil
-}
-
-func (etcd34) Range(ctx context.Context, _ *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
-	if !slices.Equal(metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC), []string{"granted"}) {
-		return nil, rpctypes.ErrGRPCInvalidAuthToken
-	}
-	return &etcdserverpb.RangeResponse{Header: &etcdserverpb.ResponseHeader{}}, nil
-}
-
-func TestLoginAtAnOldEtcd(t *testing.T) {
-	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	etcdserverpb.RegisterAuthServer(server, etcd34{})
-	etcdserverpb.RegisterKVServer(server, etcd34{})
-	go func() { _ = server.Serve(listener) }() // until Stop
-	t.Cleanup(server.Stop)
-	client, err := Connect(ConnectOptions{Endpoints: []string{"http://" + listener.Addr().String()}, Username: "root", Password: password("s3cret")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = client.Close() })
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	if _, err := client.Get(ctx, "x"); err != nil {
-		t.Error(err)
 	}
 }
 
@@ -159,7 +90,7 @@ func TestChangedPasswordIsReadAgain(t *testing.T) {
 		}
 	}
 	now := "before"
-	client, err := Connect(ConnectOptions{
+	client, err := etcd.Connect(etcd.Options{
 		Endpoints: []string{"http://" + etcdtest.Address(server)}, Username: "root", Password: func() (string, error) { return now, nil },
 	})
 	if err != nil {
@@ -183,7 +114,7 @@ func TestWritesLeaveASilentMember(t *testing.T) {
 	for _, m := range members {
 		endpoints = append(endpoints, "http://"+m.clients.addr())
 	}
-	client, err := Connect(ConnectOptions{Endpoints: endpoints})
+	client, err := etcd.Connect(etcd.Options{Endpoints: endpoints})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,9 +131,8 @@ func TestWritesLeaveASilentMember(t *testing.T) {
 		}
 	}
 	// This client does not limit its calls: one to the silent member would never end.
-	silent := silentMembers{client: r.raw}
 	eventually(t, "no call goes to the silent member", func() bool {
-		silent.reconnect()
+		etcd.ReconnectSilent(r.raw)
 		for range members {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			_, err := r.raw.Get(ctx, "x")
@@ -242,7 +172,7 @@ func TestCertificatesForEtcdChange(t *testing.T) {
 		return files
 	}
 	newClient := func(files *certs.Client) *clientv3.Client {
-		client, err := Connect(ConnectOptions{Endpoints: []string{"https://" + etcdtest.Address(server)}, TLS: files.Config})
+		client, err := etcd.Connect(etcd.Options{Endpoints: []string{"https://" + etcdtest.Address(server)}, TLS: files.Config})
 		if err != nil {
 			t.Fatal(err)
 		}

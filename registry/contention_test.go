@@ -185,13 +185,13 @@ func TestSharedLeaseIsReplacedWhenItIsLost(t *testing.T) {
 	}
 	remove()
 	lease := &a.expiry
-	id, err := lease.get(ctx)
+	id, err := lease.Get(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	life, err := r.raw.TimeToLive(ctx, id)
-	if err != nil || time.Duration(life.TTL)*time.Second < lease.life {
-		t.Errorf("%+v, %v: a key put on it now must live for %s", life, err, lease.life)
+	if err != nil || time.Duration(life.TTL)*time.Second < lease.TTL {
+		t.Errorf("%+v, %v: a key put on it now must live for %s", life, err, lease.TTL)
 	}
 	if _, err := r.raw.Revoke(ctx, id); err != nil {
 		t.Fatal(err)

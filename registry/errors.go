@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // What a caller decides on.
@@ -46,7 +44,3 @@ func unavailable(ctx context.Context, what string, err error) error {
 	}
 	return fmt.Errorf("%s: %w: %w", what, ErrUnavailable, err)
 }
-
-// leaseGone reports whether a write was refused because the lease it names has
-// ended.
-func leaseGone(err error) bool { return errors.Is(err, rpctypes.ErrLeaseNotFound) }

@@ -65,18 +65,15 @@ func (r *Registry) emit(events ...Event) {
 	}
 }
 
-// difference returns the event that leads from one state of a key to the next;
-// either may be nil. removed tells why it is gone, when it is.
-func difference(before, after *federation.Instance, removed *tombstone, revision int64) (Event, bool) {
-	switch {
-	case before == nil && after == nil:
-		return Event{}, false
-	case after == nil:
+// appendEvents appends the events between two states of an instance, of which one may be nil.
+// removed is its tombstone, if it has one.
+func (r *Registry) appendEvents(events []Event, before, after *federation.Instance, removed *tombstone, revision int64) []Event {
+	if after == nil {
 		e := Event{Kind: EventDeregistered, Key: before.Key, Stamp: before.Stamp, Revision: revision, Owner: before.Owner}
 		if removed != nil {
 			e.Kind, e.Stamp = removed.Reason, removed.Stamp
 		}
-		return e, true
+		return append(events, e)
 	}
 	e := Event{Kind: EventUpdated, Key: after.Key, Stamp: after.Stamp, Revision: revision, Owner: after.Owner}
 	if before != nil && before.Owner != after.Owner {
@@ -98,27 +95,14 @@ func difference(before, after *federation.Instance, removed *tombstone, revision
 	case !before.Failed && after.Failed:
 		e.Kind = EventFailed
 	}
-	return e, true
-}
-
-// superseding returns the event for the edge that wrote before, when another
-// edge's write took the place of what it said. Adoption, orphaning and draining
-// keep that, and a delete is told as what it is.
-func superseding(self string, before, after *federation.Instance, revision int64) (Event, bool) {
-	if before == nil || after == nil || before.Stamp.Origin != self || after.Stamp.Origin == self {
-		return Event{}, false
+	events = append(events, e)
+	// Another edge supersedes a write of this edge if it changes the content or ends a drain.
+	if before != nil && before.Stamp.Origin == r.self && after.Stamp.Origin != r.self &&
+		(!sameContent(before, after) || before.Draining && !after.Draining) {
+		e.Kind, e.Stamp, e.By = EventSuperseded, before.Stamp, after.Stamp
+		events = append(events, e)
 	}
-	if sameContent(before, after) && (after.Draining || !before.Draining) {
-		return Event{}, false
-	}
-	e := Event{
-		Kind: EventSuperseded, Key: after.Key, Stamp: before.Stamp, By: after.Stamp,
-		Revision: revision, Owner: after.Owner,
-	}
-	if before.Owner != after.Owner {
-		e.Previous = before.Owner
-	}
-	return e, true
+	return events
 }
 
 // sameState reports whether a write that makes after of before is needless.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const (
@@ -25,13 +26,10 @@ const (
 // marks them as stale, until heartbeats are accepted again.
 func (r *Registry) expireLapsed(ctx context.Context) {
 	const longest = time.Second // the shortest TTL
-	wait, last := longest, time.Now()
-	for {
-		if !pause(ctx, wait) {
-			return
-		}
+	delay, last := longest, time.Now()
+	for wait.Sleep(ctx, delay) {
 		now := time.Now()
-		if slept := now.Sub(last) - wait; slept > longest {
+		if slept := now.Sub(last) - delay; slept > longest {
 			// This process stood still: it did not hear what was said.
 			r.log.Warn("process was paused, heartbeats get their full time again", "pause", slept)
 			r.mu.Lock()
@@ -41,7 +39,7 @@ func (r *Registry) expireLapsed(ctx context.Context) {
 		lapsed, next := r.lapsed(now)
 		eachOf(ctx, lapsed, expireWorkers, func(l lapse) { r.settle(ctx, l) })
 		last = time.Now()
-		wait = min(max(next.Sub(last), 10*time.Millisecond), longest)
+		delay = min(max(next.Sub(last), 10*time.Millisecond), longest)
 	}
 }
 

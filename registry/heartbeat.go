@@ -21,7 +21,7 @@ import (
 // this edge has taken the heartbeat, and another one should get it too.
 func (r *Registry) Heartbeat(ctx context.Context, key federation.Key) error {
 	own, err := r.heartbeat(ctx, key)
-	if own && !r.lease.held(time.Now()) {
+	if own && !r.lease.Held() {
 		err = cmp.Or(err, r.relayOn(ctx, key))
 	}
 	return err
@@ -62,7 +62,7 @@ func (r *Registry) beatOfAnother(ctx context.Context, key federation.Key, i *fed
 		return nil // the watch is about to bring it, with a full TTL
 	}
 	ownerLives := i.OrphanedAt.IsZero() && r.ownerState(i.Owner) == ownerAlive
-	if ownerLives && (!r.returnsHome(i) || !r.lease.held(time.Now())) {
+	if ownerLives && (!r.returnsHome(i) || !r.lease.Held()) {
 		return r.passOn(ctx, i.Owner, key)
 	}
 	call, cancel := context.WithTimeout(ctx, r.timing.Write)

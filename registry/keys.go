@@ -46,11 +46,6 @@ func (k keyspace) receipt(edge string, slot uint64) string {
 	return k.receipts + edge + "/" + strconv.FormatUint(slot, 10)
 }
 
-// edgeID returns the edge that a key names, or false for another key.
-func (k keyspace) edgeID(key string) (string, bool) {
-	return strings.CutPrefix(key, k.edges)
-}
-
 // instanceKey returns the instance that a key names.
 func (k keyspace) instanceKey(key string) (federation.Key, error) {
 	path, ok := strings.CutPrefix(key, k.instances)

@@ -46,7 +46,7 @@ func (r *Registry) Register(ctx context.Context, i federation.Instance, opts Put
 	defer cancel()
 	var t tries
 	defer r.slots.release(&t)
-	err := r.lease.waitHeld(call)
+	err := r.lease.Wait(call)
 	var stored record
 	again := false // it says nothing new
 	if err != nil {
@@ -71,7 +71,7 @@ func (r *Registry) Register(ctx context.Context, i federation.Instance, opts Put
 			return federation.Instance{}, err
 		}
 		r.refresh(i.Key) // it is a heartbeat all the same
-		if !r.lease.held(time.Now()) {
+		if !r.lease.Held() {
 			_ = r.relayOn(ctx, i.Key) // at an isolated edge, the registration is queued all the same
 		}
 	default:
@@ -130,7 +130,7 @@ func (r *Registry) granted(i, before *federation.Instance) {
 	defer r.mu.Unlock()
 	known := r.view.instances[i.Key]
 	// The watch may already have brought a later write by somebody else.
-	if known != nil && known.Revision > i.Revision || known == nil && r.view.revision >= i.Revision {
+	if known != nil && known.Revision > i.Revision || known == nil && r.view.Revision >= i.Revision {
 		return
 	}
 	r.view.beats[i.Key] = grant(i, before, time.Now())

@@ -43,7 +43,7 @@ var (
 
 // Options configure a [Registry].
 type Options struct {
-	Client *clientv3.Client // see Connect; the caller closes it after Run
+	Client *clientv3.Client // see etcd.Connect; the caller closes it after Run
 	// Prefix goes before every key: "/grayfed". Federations that share an
 	// etcd differ in it.
 	Prefix string
@@ -54,7 +54,7 @@ type Options struct {
 	PreviousIncarnations []uint64
 	Clock                *federation.Clock
 	Sink                 Sink
-	Edges                EdgeSink // optional
+	Edges                EdgeSink
 	Log                  *slog.Logger
 	// Changes gets a line for each change that somebody has asked for, with who that was; nil:
 	// none. It outlasts the history in etcd.
@@ -179,8 +179,8 @@ func (o Options) withDefaults() Options {
 func (o Options) validate() error {
 	var wrong []error
 	bad := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
-	if o.Client == nil || o.Clock == nil || o.Sink == nil {
-		bad("client, clock and sink are required")
+	if o.Client == nil || o.Clock == nil || o.Sink == nil || o.Edges == nil {
+		bad("client, clock and sinks are required")
 	}
 	if strings.Trim(o.Prefix, "/") == "" {
 		bad("prefix %q: found no name, allowed a path such as /grayfed", o.Prefix)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // maxQueued bounds how many writes wait for etcd. One more is refused and counted; who asked tries
@@ -115,7 +116,7 @@ func (q *replayQueue) add(behind, w *queuedWrite, t *tries) (bool, error) {
 		q.addCount(w.key, 1)
 	}
 	q.log(w.line)
-	kick(q.kick)
+	wait.Wake(q.kick)
 	return true, nil
 }
 

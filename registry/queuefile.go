@@ -6,13 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
+	"github.com/grayfed/grayfed/registry/disk"
 )
 
 // maxSlot is above every slot that a queued write can have.
@@ -101,7 +102,7 @@ func (q *replayQueue) load(path string) (unreadable int, err error) {
 	for _, writes := range q.writes {
 		slices.SortFunc(writes, func(a, b *queuedWrite) int { return a.stamp.Compare(b.stamp) })
 	}
-	kick(q.kick)
+	wait.Wake(q.kick)
 	return unreadable, err
 }
 
@@ -113,7 +114,7 @@ func (q *replayQueue) log(line []byte) {
 	if len(q.lines) <= maxQueued { // else the whole queue is written
 		q.lines = append(q.lines, line)
 	}
-	kick(q.changed)
+	wait.Wake(q.changed)
 }
 
 // unsaved returns the lines to write and, if there are any, what to close then. When the
@@ -141,8 +142,8 @@ func (q *replayQueue) unsaved(replace bool) (lines [][]byte, whole bool, saved c
 // keepQueue writes what changes in the queue to its file. One sync serves all changes that
 // wait at that moment.
 func (r *Registry) keepQueue(ctx context.Context) {
-	file := queueFile{path: r.opts.QueuePath}
-	defer file.close()
+	file := disk.Journal{Path: r.opts.QueuePath}
+	defer file.Close()
 	var again <-chan time.Time // set while the disk takes nothing
 	for going := true; going; {
 		select {
@@ -151,11 +152,11 @@ func (r *Registry) keepQueue(ctx context.Context) {
 		case <-r.pending.changed:
 		case <-again:
 		}
-		lines, whole, saved := r.pending.unsaved(file.isLong())
+		lines, whole, saved := r.pending.unsaved(file.NeedsRewrite())
 		if saved == nil && again == nil {
 			continue
 		}
-		err := file.write(bytes.Join(lines, nil), whole)
+		err := file.Write(bytes.Join(lines, nil), whole)
 		if again = nil; err != nil {
 			again = time.After(r.timing.CacheEvery)
 			r.warnAtRisk(err)
@@ -189,46 +190,5 @@ func (r *Registry) awaitSaved() {
 func (r *Registry) warnAtRisk(err error) {
 	if !r.pending.atRisk.Swap(true) {
 		r.log.Warn("writes that wait for etcd are not on disk: they are lost if this edge ends first", "path", r.opts.QueuePath, "error", err)
-	}
-}
-
-// queueFile is the file of the queue. After an error it is replaced by the next write.
-type queueFile struct {
-	path         string // "": nothing is written
-	file         *os.File
-	size, begins int // now, and when it was last replaced
-}
-
-// isLong reports whether most of the file is out of date, or there is none.
-func (f *queueFile) isLong() bool { return f.file == nil || f.size > 2*f.begins+1<<20 }
-
-// write puts lines at the end of the file, or in the place of all.
-func (f *queueFile) write(lines []byte, whole bool) (err error) {
-	if f.path == "" {
-		return nil
-	}
-	if whole {
-		f.close()
-		if err := federation.ReplaceFile(f.path, func(file io.Writer) error { _, err := file.Write(lines); return err }); err != nil {
-			return err
-		}
-		f.size, f.begins = len(lines), len(lines)
-		f.file, err = os.OpenFile(f.path, os.O_APPEND|os.O_WRONLY, 0)
-		return err
-	}
-	f.size += len(lines)
-	if _, err = f.file.Write(lines); err == nil {
-		err = f.file.Sync()
-	}
-	if err != nil {
-		f.close()
-	}
-	return err
-}
-
-func (f *queueFile) close() {
-	if f.file != nil {
-		_ = f.file.Close() // what counts is synced
-		f.file = nil
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry/disk"
 )
 
 func queuedAt(path string) func(*Options) { return func(o *Options) { o.QueuePath = path } }
@@ -159,10 +160,10 @@ func TestRestartRepeatsNoWriteThatWasMade(t *testing.T) {
 }
 
 // filledQueue returns a queue in which some writes wait, and its file.
-func filledQueue(t *testing.T, count int) (q *replayQueue, file *queueFile) {
+func filledQueue(t *testing.T, count int) (q *replayQueue, file *disk.Journal) {
 	t.Helper()
-	q, file = new(replayQueue), &queueFile{path: filepath.Join(t.TempDir(), "queue")}
-	t.Cleanup(file.close)
+	q, file = new(replayQueue), &disk.Journal{Path: filepath.Join(t.TempDir(), "queue")}
+	t.Cleanup(file.Close)
 	q.init()
 	for n := range count {
 		drains(t, q, file, fmt.Sprintf("u%d", n), n+1)
@@ -171,7 +172,7 @@ func filledQueue(t *testing.T, count int) (q *replayQueue, file *queueFile) {
 }
 
 // drains queues a drain and writes that to the file.
-func drains(t *testing.T, q *replayQueue, file *queueFile, id string, lamport int) {
+func drains(t *testing.T, q *replayQueue, file *disk.Journal, id string, lamport int) {
 	t.Helper()
 	i := instance(id, "az1")
 	w := &queuedWrite{
@@ -181,8 +182,8 @@ func drains(t *testing.T, q *replayQueue, file *queueFile, id string, lamport in
 	if added, err := q.add(q.held(w.key), w, &tries{id: uint64(lamport)}); err != nil || !added {
 		t.Fatal(added, err)
 	}
-	lines, whole, _ := q.unsaved(file.isLong())
-	if err := file.write(bytes.Join(lines, nil), whole); err != nil {
+	lines, whole, _ := q.unsaved(file.NeedsRewrite())
+	if err := file.Write(bytes.Join(lines, nil), whole); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -190,7 +191,7 @@ func drains(t *testing.T, q *replayQueue, file *queueFile, id string, lamport in
 func TestQueueFileThatIsDamaged(t *testing.T) {
 	t.Parallel()
 	_, file := filledQueue(t, 3)
-	good, err := os.ReadFile(file.path)
+	good, err := os.ReadFile(file.Path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,13 +230,13 @@ func TestQueueFileStaysShort(t *testing.T) {
 	for n := 3; n <= last; n++ {
 		drains(t, q, file, "u1", n)
 	}
-	data, err := os.ReadFile(file.path)
+	data, err := os.ReadFile(file.Path)
 	if err != nil || len(data) > 2<<20 {
 		t.Errorf("%d bytes for 2 writes, %v", len(data), err)
 	}
 	var next replayQueue
 	next.init()
-	if unreadable, err := next.load(file.path); unreadable != 0 || err != nil {
+	if unreadable, err := next.load(file.Path); unreadable != 0 || err != nil {
 		t.Error(unreadable, err)
 	}
 	if all := next.inOrder(); len(all) != 2 || all[0].key != key("u0") || all[1].stamp.Lamport != last {

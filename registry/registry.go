@@ -12,6 +12,7 @@ package registry
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
+	"github.com/grayfed/grayfed/registry/etcd"
 )
 
 // Registry is this edge's part in the registry. Its methods are safe for
@@ -37,16 +40,18 @@ type Registry struct {
 	relay          atomic.Pointer[func(ctx context.Context, key federation.Key) error]
 	edgeAlive      atomic.Pointer[func(id string) bool]
 
-	lease       edgeLease
-	expiry      sharedLease // of tombstones and receipts
-	historyTurn *time.Timer // fires when the next History call may begin
+	lease       *etcd.Lease
+	watched     etcd.Range
+	compactor   etcd.Compactor
+	expiry      etcd.SharedLease // of tombstones and receipts
+	historyTurn *time.Timer      // fires when the next History call may begin
 	slots       receiptSlots
 	reads       chan struct{} // bounds reads on behalf of heartbeats
 	relayed     chan federation.Key
 	refused     chan federation.Key // heartbeats of instances that another edge owns
 
 	ready     chan struct{} // closed when the sink has a first snapshot
-	readyOnce sync.Once
+	markReady func()
 	sweepKick chan struct{} // 1-buffered
 	lostKick  chan struct{} // 1-buffered: etcd has lost instances
 	pending   replayQueue
@@ -79,15 +84,16 @@ func New(opts Options) (*Registry, error) {
 		sweepKick:   make(chan struct{}, 1),
 		lostKick:    make(chan struct{}, 1),
 		historyTurn: time.NewTimer(0),
-		names:       make(intern),
+		lease:       etcd.NewLease(),
 		view:        newView(opts.Self.ID),
 	}
-	r.lease.kick = make(chan struct{}, 1)
-	r.lease.changed = make(chan struct{})
+	r.markReady = sync.OnceFunc(func() { close(r.ready) })
+	r.watched = etcd.Range{Client: r.client, From: r.keys.edges, End: r.keys.end, Timeout: r.timing.Write, Progress: r.timing.Progress}
+	r.compactor = etcd.Compactor{Client: r.client, Log: r.log, Mark: r.keys.mark, Retention: opts.CompactionRetention, Timeout: r.timing.Write}
 	r.pending.init()
 	// A tombstone or receipt outlives any replay twice over: the clock that ages a
 	// queued write and etcd's need not agree.
-	r.expiry = sharedLease{client: r.client, life: 2 * r.timing.ReplayAge}
+	r.expiry = etcd.SharedLease{Client: r.client, TTL: 2 * r.timing.ReplayAge}
 	if unreadable, err := r.pending.load(opts.QueuePath); err != nil {
 		r.log.Warn("writes that an earlier process queued for etcd cannot be read", "path", opts.QueuePath, "lost", unreadable, "error", err)
 	}
@@ -123,25 +129,36 @@ func (r *Registry) SetEdgeAlive(alive func(id string) bool) { r.edgeAlive.Store(
 // this one's id (ErrDuplicateEdge). It ends the lease on its way out, so that
 // siblings take over at once. An etcd that is away is not an error.
 func (r *Registry) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() {
-		if err := r.holdEdge(ctx); err != nil {
-			cancel(err)
-		}
-	})
-	for _, part := range []func(context.Context){
-		r.follow, r.expireLapsed, r.sweep, r.replayPending, r.keepQueue, r.keepCache, r.takeRelayed, r.takeRefused, r.keepHistory, r.watchSpace,
-		r.restoreLost,
+	defer running.Wait()
+	defer cancel()
+	for _, loop := range []func(context.Context){
+		r.follow, r.expireLapsed, r.sweep, r.replayPending, r.restoreLost,
+		r.keepQueue, r.keepCache, r.takeRelayed, r.takeRefused, r.compactor.Run,
 	} {
-		running.Go(func() { part(ctx) })
+		running.Go(func() { loop(ctx) })
 	}
-	running.Wait()
-	if cause := context.Cause(ctx); errors.Is(cause, ErrDuplicateEdge) {
-		return cause
+	running.Go(func() { r.compactor.Repair(ctx, r.timing.Space, r.hasTurn) })
+	return r.holdEdge(ctx)
+}
+
+// backoff returns the delays between attempts to reach etcd.
+func (r *Registry) backoff() wait.Backoff {
+	return wait.Backoff{First: 50 * time.Millisecond, Max: r.timing.BackoffMax}
+}
+
+// MemberURLs returns the URLs at which the members of etcd listen, for clients and for each other.
+func (r *Registry) MemberURLs(ctx context.Context) ([]string, error) {
+	list, err := r.client.MemberList(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the members of etcd: %w", err)
 	}
-	return nil
+	var urls []string
+	for _, m := range list.Members {
+		urls = append(append(urls, m.ClientURLs...), m.PeerURLs...)
+	}
+	return urls, nil
 }
 
 // Status says how far and how fresh this edge's view is.
@@ -174,10 +191,10 @@ type Status struct {
 // Status returns the registry's state at this moment.
 func (r *Registry) Status() Status {
 	s := r.state.status(time.Now(), 3*r.timing.Progress)
-	s.Registered = r.lease.held(time.Now())
+	s.Registered = r.lease.Held()
 	s.Queued, s.QueueOverflows = r.pending.len()
 	r.mu.Lock()
-	s.Revision = r.view.revision
+	s.Revision = r.view.Revision
 	s.Instances = len(r.view.instances)
 	s.Owned = len(r.view.beats)
 	s.Orphans, s.Stale = r.view.orphans, r.view.stale
@@ -191,10 +208,10 @@ func (r *Registry) Status() Status {
 }
 
 // failed notes that etcd did not do what this edge needs, and logs the first error until it does.
-func (r *Registry) failed(err error) {
+func (r *Registry) failed(ctx context.Context, err error) {
 	switch {
-	case !r.state.fail(err, time.Now()):
-	case errors.Is(err, errRelist):
+	case ctx.Err() != nil, !r.state.fail(err, time.Now()):
+	case errors.Is(err, etcd.ErrRelist):
 		r.log.Warn("watch of etcd ended, reading everything again", "error", err)
 	default:
 		r.log.Warn("etcd cannot be used; until it can, this edge continues on what it knows and queues changes of its instances", "error", err)
@@ -205,7 +222,7 @@ func (r *Registry) failed(err error) {
 // etcd that is full answers, but gives this edge no lease.
 func (r *Registry) confirmed() {
 	now := time.Now()
-	if lasted := r.state.confirm(now, r.lease.held(now)); lasted > 0 {
+	if lasted := r.state.confirm(now, r.lease.Held()); lasted > 0 {
 		r.log.Info("etcd answers again", "after", lasted.Round(time.Millisecond).String())
 	}
 }

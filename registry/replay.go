@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // later queues a change that etcd could not take, when this edge owns the instance, and
@@ -90,27 +91,12 @@ func (r *Registry) anticipate(key federation.Key) {
 	r.opts.Sink.Anticipate(&shown)
 }
 
-// anticipateAll shows what is queued after the sink got a new whole.
-func (r *Registry) anticipateAll() {
-	for _, w := range r.pending.inOrder() {
-		r.anticipate(w.key)
-	}
-}
-
 // replayPending writes what was queued, in its order, when etcd is back.
 func (r *Registry) replayPending(ctx context.Context) {
-	wait := backoff{max: r.timing.BackoffMax}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.pending.kick:
-		}
-		wait.reset(50 * time.Millisecond)
-		for ctx.Err() == nil {
-			if r.lease.waitHeld(ctx) != nil || r.replayAll(ctx) || !wait.wait(ctx) {
-				break
-			}
+	for wait.For(ctx, r.pending.kick) {
+		retry := r.backoff()
+		for ctx.Err() == nil && r.lease.Wait(ctx) == nil && !r.replayAll(ctx) {
+			retry.Sleep(ctx)
 		}
 	}
 }
@@ -134,7 +120,7 @@ func (r *Registry) replayAll(ctx context.Context) bool {
 // overtake those before it.
 func (r *Registry) afterQueued(ctx context.Context, key federation.Key, t *tries, w write) (record, error) {
 	for q := r.pending.first(key); q != nil; q = r.pending.first(key) {
-		if err := r.lease.waitHeld(ctx); err != nil {
+		if err := r.lease.Wait(ctx); err != nil {
 			return record{}, unavailable(ctx, w.action+" "+key.String(), err)
 		}
 		if err := r.replay(ctx, q); err != nil {

@@ -10,16 +10,17 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // keepLost adds the instances to a list that etcd has lost: their last write that this edge
 // has seen is newer than what etcd holds. That happens when etcd was set back, to a backup or to
 // nothing. Lost instances have revision 0 until they are written again, and stay lost in the
 // lists until then.
-func (l *listing) keepLost(before map[federation.Key]*federation.Instance, setBack bool) (lost int) {
+func (l *listing) keepLost(before map[federation.Key]*federation.Instance, rolledBack bool) (lost int) {
 	var listed map[federation.Key]int
 	for key, i := range before {
-		if !setBack && i.Revision != 0 || l.broken[key] != nil {
+		if !rolledBack && i.Revision != 0 || l.broken[key] != nil {
 			continue
 		}
 		if listed == nil {
@@ -48,18 +49,13 @@ func (l *listing) keepLost(before map[federation.Key]*federation.Instance, setBa
 	return lost
 }
 
-// isSetBack reports whether an etcd that answers with this header is not at what the view has.
-func (v *view) isSetBack(cluster uint64, revision int64) bool {
-	return revision < v.revision || v.cluster != 0 && cluster != v.cluster
-}
-
 // orLost returns what etcd answered that a key holds, or the instance that it has lost there.
 // So a lost instance is registered, adopted, changed and removed like any other, also before
 // this edge has a new list.
 func (r *Registry) orLost(key federation.Key, stored record, answer *etcdserverpb.ResponseHeader) record {
 	r.mu.Lock()
 	i := r.view.instances[key]
-	lost := i != nil && (i.Revision == 0 || r.view.isSetBack(answer.ClusterId, answer.Revision))
+	lost := i != nil && (i.Revision == 0 || r.view.IsLost(answer.ClusterId, answer.Revision))
 	r.mu.Unlock()
 	if !lost || stored.broken != nil || stored.stamp().Compare(i.Stamp) >= 0 {
 		return stored
@@ -83,7 +79,7 @@ func (r *Registry) restoreLost(ctx context.Context) {
 			"instances", len(own)+len(others), "of_this_edge", len(own), "such_as", fmt.Sprint(slices.Concat(own, others)[:min(3, len(own)+len(others))]))
 		left := 0
 		for began := time.Now(); len(own)+len(others) > 0; own, others = r.lost() {
-			if r.lease.waitHeld(ctx) != nil {
+			if r.lease.Wait(ctx) != nil {
 				return
 			}
 			if now := len(own) + len(others); now != left {
@@ -93,7 +89,7 @@ func (r *Registry) restoreLost(ctx context.Context) {
 				own = append(own, others...)
 			}
 			eachOf(ctx, own, expireWorkers, func(i *federation.Instance) { r.restore(ctx, i) })
-			if !pause(ctx, jitter(r.timing.AdoptGrace)) {
+			if !wait.Sleep(ctx, wait.Jitter(r.timing.AdoptGrace)) {
 				return
 			}
 		}

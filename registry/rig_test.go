@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry/etcd"
 )
 
 // rig is one federation in an etcd.
@@ -48,7 +49,7 @@ func newRigAt(t testing.TB, etcd string) *rig {
 
 func connect(t testing.TB, endpoint string) *clientv3.Client {
 	t.Helper()
-	client, err := Connect(ConnectOptions{Endpoints: []string{"http://" + endpoint}})
+	client, err := etcd.Connect(etcd.Options{Endpoints: []string{"http://" + endpoint}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,10 +166,8 @@ func (n *node) kill() {
 // endLease has the lease of a node that is cut off from etcd run out at once.
 func (r *rig) endLease(n *node) {
 	r.Helper()
-	n.lease.mu.Lock()
-	id := n.lease.id
-	n.lease.until = time.Now()
-	n.lease.mu.Unlock()
+	id, _, _ := n.lease.Get()
+	n.lease.Set(id, time.Now())
 	if _, err := r.raw.Revoke(context.Background(), id); err != nil {
 		r.Fatal(err)
 	}

@@ -26,3 +26,23 @@ func (r *Registry) returnsHome(i *federation.Instance) bool {
 	owner, known := r.view.edges[i.Owner]
 	return known && owner.Zone != i.Zone
 }
+
+// takenOver decides whether this edge may write an instance as its own: it is
+// its own, or nobody's, or has failed, or its owner is gone. absent is the edge that has to
+// be without a lease for that to hold.
+func (r *Registry) takenOver(i *federation.Instance, living func(edge string) bool) (absent string, err error) {
+	switch {
+	case i == nil, i.Owner == r.self, i.Failed, !i.OrphanedAt.IsZero():
+		return "", nil
+	case living(i.Owner):
+		return "", &OwnedError{Owner: i.Owner}
+	}
+	switch r.ownerState(i.Owner) {
+	case ownerGone:
+		return i.Owner, nil
+	case ownerDead:
+		return "", nil
+	default:
+		return "", &OwnedError{Owner: i.Owner}
+	}
+}

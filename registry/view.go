@@ -4,19 +4,16 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry/etcd"
 )
 
 // view is this edge's copy of what etcd holds, as far as the watch has come,
 // and what it keeps of the instances that it owns. Registry.mu guards it.
 type view struct {
-	self     string
-	revision int64            // of the last list or event: all before it is folded in
-	cluster  uint64           // etcd's id; 0: from the cache
-	last     *mvccpb.KeyValue // the last write that is folded in, for checkHistory
-	mark     int64            // revision of keepHistory's mark; a lower one shows that etcd was restored
+	self string
+	etcd.Position
+	mark int64 // revision of the compaction mark; a lower one shows that etcd was restored
 	// live: it came from etcd, not from the cache. Nothing is adopted or
 	// removed on the word of a cached view.
 	live bool
@@ -37,6 +34,9 @@ type knownEdge struct {
 	mod  int64
 	seen time.Time
 }
+
+// isUnreadable reports whether only the edge's id is known.
+func (e knownEdge) isUnreadable() bool { return e.Zone == "" }
 
 // beat is what the owner keeps of one instance.
 type beat struct {
@@ -113,9 +113,9 @@ func (v *view) index(i *federation.Instance, put bool) {
 }
 
 // put folds a write in and returns the state before.
-func (v *view) put(i *federation.Instance, now time.Time) (before *federation.Instance) {
+func (v *view) put(i *federation.Instance, now time.Time) {
 	v.changes++
-	before = v.instances[i.Key]
+	before := v.instances[i.Key]
 	v.instances[i.Key] = i
 	v.count(before, -1)
 	v.count(i, 1)
@@ -123,7 +123,6 @@ func (v *view) put(i *federation.Instance, now time.Time) (before *federation.In
 	if v.live {
 		v.replaceOthers(i, before)
 	}
-	return before
 }
 
 // replaceOthers notes which instances of this edge are gone unless they send another heartbeat,
@@ -158,9 +157,8 @@ func (v *view) own(i, before *federation.Instance, now time.Time) {
 }
 
 // remove folds in that a key holds no instance since a revision.
-func (v *view) remove(key federation.Key, revision int64) (before *federation.Instance) {
-	before = v.instances[key]
-	if before != nil {
+func (v *view) remove(key federation.Key, revision int64) {
+	if before := v.instances[key]; before != nil {
 		v.changes++
 		v.count(before, -1)
 		delete(v.instances, key)
@@ -168,7 +166,6 @@ func (v *view) remove(key federation.Key, revision int64) (before *federation.In
 	if v.beats[key].mod <= revision {
 		delete(v.beats, key)
 	}
-	return before
 }
 
 // refresh takes a heartbeat of an instance that this edge owns.

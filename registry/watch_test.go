@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry/etcd"
 	"github.com/grayfed/grayfed/registry/etcdtest"
 )
 
@@ -42,25 +42,12 @@ func (r *rig) preload(from, to int) {
 	}
 }
 
-func TestEventsThatAreKnownAreDropped(t *testing.T) {
-	t.Parallel()
-	var events []*clientv3.Event
-	for _, mod := range []int64{5, 5, 6, 9} {
-		events = append(events, &clientv3.Event{Kv: &mvccpb.KeyValue{ModRevision: mod}})
-	}
-	for revision, left := range map[int64]int{4: 4, 5: 2, 8: 1, 9: 0} {
-		if got := after(events, revision); len(got) != left {
-			t.Errorf("after %d there are %d events, want %d", revision, len(got), left)
-		}
-	}
-}
-
 // Nothing is missed and nothing is seen twice between the list and the watch,
 // however many pages the list has and whatever is written meanwhile.
 func TestListThenWatchLeavesNoGap(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	const preloaded = listPage + 500
+	const preloaded = etcd.PageSize + 500
 	r.preload(0, preloaded)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -319,11 +306,11 @@ func (l *logBuffer) text() string {
 func TestOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	n := newRig(t).node("a", "az1", "east") // not run
-	n.lease.set(1, time.Now().Add(time.Hour))
+	n.lease.Set(1, time.Now().Add(time.Hour))
 	n.confirmed()
 	for range 2 {
-		n.failed(errors.New("connection refused"))
-		n.failed(errRelist)
+		n.failed(t.Context(), errors.New("connection refused"))
+		n.failed(t.Context(), etcd.ErrRelist)
 		n.confirmed()
 		n.confirmed()
 	}
@@ -336,10 +323,10 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 func TestEtcdWithoutALeaseIsNotWell(t *testing.T) {
 	t.Parallel()
 	n := newRig(t).node("a", "az1", "east") // not run
-	n.failed(errors.New("database space exceeded"))
+	n.failed(t.Context(), errors.New("database space exceeded"))
 	for _, well := range []bool{false, true} {
 		if well {
-			n.lease.set(1, time.Now().Add(time.Hour))
+			n.lease.Set(1, time.Now().Add(time.Hour))
 		}
 		n.confirmed()
 		if s := n.Status(); !s.Synced || (s.Err == "") != well || (n.log.count("etcd answers again") == 1) != well {

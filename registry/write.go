@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // maxTries bounds the compare-and-swap of one write.
@@ -75,8 +77,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 	r.slots.take(t)
 	name := r.keys.instance(key)
 	what := w.action + " " + key.String()
-	wait := backoff{max: 100 * time.Millisecond}
-	wait.reset(2 * time.Millisecond)
+	retry := wait.Backoff{First: 2 * time.Millisecond, Max: 100 * time.Millisecond}
 	living := make(map[string]bool) // found alive against the view's word
 	current, have := w.known, w.known.mod != 0
 	var loser federation.Stamp
@@ -129,14 +130,14 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 			}
 		default:
 			t.lost, have, failed = sent, false, err
-			if leaseGone(err) {
-				r.expiry.drop()
+			if errors.Is(err, rpctypes.ErrLeaseNotFound) {
+				r.expiry.Drop()
 			}
 			if ctx.Err() != nil {
 				return record{}, unavailable(ctx, what, err)
 			}
 		}
-		if !wait.wait(ctx) {
+		if !retry.Sleep(ctx) {
 			return record{}, unavailable(ctx, what, ctx.Err())
 		}
 	}
@@ -177,7 +178,7 @@ func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
 // of the same write has changed it.
 func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent *try, living map[string]bool) (after record, won bool, err error) {
 	name := r.keys.instance(key)
-	lease, err := r.expiry.get(ctx)
+	lease, err := r.expiry.Get(ctx)
 	if err != nil {
 		return record{}, false, err
 	}
@@ -280,50 +281,4 @@ func (r *Registry) tellLoser(loser federation.Stamp, winner record) {
 		e.Key = winner.tomb.Key
 	}
 	r.emit(e)
-}
-
-// takenOver decides whether this edge may write an instance as its own: it is
-// its own, or nobody's, or has failed, or its owner is gone. absent is the edge that has to
-// be without a lease for that to hold.
-func (r *Registry) takenOver(i *federation.Instance, living func(edge string) bool) (absent string, err error) {
-	switch {
-	case i == nil, i.Owner == r.self, i.Failed, !i.OrphanedAt.IsZero():
-		return "", nil
-	case living(i.Owner):
-		return "", &OwnedError{Owner: i.Owner}
-	}
-	switch r.ownerState(i.Owner) {
-	case ownerGone:
-		return i.Owner, nil
-	case ownerDead:
-		return "", nil
-	default:
-		return "", &OwnedError{Owner: i.Owner}
-	}
-}
-
-type ownerState int
-
-const (
-	ownerAlive ownerState = iota + 1
-	ownerDead             // by gossip; its lease has yet to run out
-	ownerGone             // its lease is gone
-)
-
-// ownerState judges an owner by its lease and by gossip.
-func (r *Registry) ownerState(id string) ownerState {
-	r.mu.Lock()
-	e, leased := r.view.edges[id]
-	r.mu.Unlock()
-	alive := r.edgeAlive.Load()
-	switch {
-	case id == r.self:
-		return ownerAlive
-	case !leased:
-		return ownerGone // by this view; the transaction checks it
-	// Gossip may need a moment to meet an edge that has just come.
-	case alive != nil && !(*alive)(id) && time.Since(e.seen) > r.timing.EdgeLease:
-		return ownerDead
-	}
-	return ownerAlive
 }

@@ -13,13 +13,14 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/registry"
+	"github.com/grayfed/grayfed/registry/etcd"
 	"github.com/grayfed/grayfed/registry/etcdtest"
 )
 
 // newRegistryRig is a server on a real registry that runs until the test ends.
-func newRegistryRig(t *testing.T, etcd, id string, edits ...func(*Options)) *rig {
+func newRegistryRig(t *testing.T, endpoint, id string, edits ...func(*Options)) *rig {
 	t.Helper()
-	client, err := registry.Connect(registry.ConnectOptions{Endpoints: []string{etcd}})
+	client, err := etcd.Connect(etcd.Options{Endpoints: []string{endpoint}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,8 +63,8 @@ func newRegistryRig(t *testing.T, etcd, id string, edits ...func(*Options)) *rig
 
 // TestWithTheRegistry writes through two servers into one real etcd.
 func TestWithTheRegistry(t *testing.T) {
-	etcd, _ := etcdtest.Start(t)
-	one, two := newRegistryRig(t, etcd, "az1-edge"), newRegistryRig(t, etcd, "az2-edge")
+	endpoint, _ := etcdtest.Start(t)
+	one, two := newRegistryRig(t, endpoint, "az1-edge"), newRegistryRig(t, endpoint, "az2-edge")
 	c1, c2 := one.client(), two.client()
 	ctx := t.Context()
 	if err := heartbeat(c1); problemOfError(t, err).Type != api.ProblemNoInstance {
@@ -151,10 +152,10 @@ func TestRegistryEventsAreDescribed(t *testing.T) {
 // TestOneServiceCannotFillEtcd: its token changes the same instance again and again, with tags of
 // 4 KB.
 func TestOneServiceCannotFillEtcd(t *testing.T) {
-	etcd, _ := etcdtest.Start(t)
+	endpoint, _ := etcdtest.Start(t)
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	write(t, tokens, "write "+writeToken+"\nregister billing,user-service "+usersToken+"\n")
-	r := newRegistryRig(t, etcd, "az1-edge", func(o *Options) { o.TokensFile, o.MaxInstances = tokens, 1 })
+	r := newRegistryRig(t, endpoint, "az1-edge", func(o *Options) { o.TokensFile, o.MaxInstances = tokens, 1 })
 	var tags []string
 	for n := range 16 {
 		tags = append(tags, fmt.Sprintf(`"t%d":%q`, n, strings.Repeat("x", 250)))

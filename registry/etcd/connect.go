@@ -1,11 +1,15 @@
-package registry
+// Package etcd has what the registry needs from etcd beyond its client: a connection that survives
+// outages, a list and watch without gaps, leases, and compaction. It knows nothing about instances.
+package etcd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,8 +25,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// ConnectOptions say how etcd is reached.
-type ConnectOptions struct {
+// Options say how etcd is reached.
+type Options struct {
 	// Endpoints are URLs, "http://host:port" or "https://host:port".
 	Endpoints []string
 	// TLS returns the configuration for one connection to a member. Required for
@@ -32,22 +36,20 @@ type ConnectOptions struct {
 	// change while an edge runs.
 	Username string
 	Password func() (string, error)
-	// DialTimeout bounds one connection attempt; 2 s when 0.
+	// DialTimeout bounds one connection attempt. Defaults to 2 s.
 	DialTimeout time.Duration
 }
 
 const (
-	defaultDialTimeout = 2 * time.Second
-	// deadAfter is how long etcd may leave what was sent to it
-	// unacknowledged: gRPC sets it as the socket's TCP_USER_TIMEOUT, so a
-	// member whose machine is gone is left after that, without a RST.
-	deadAfter = 1500 * time.Millisecond
-	// pingEvery is the least that gRPC's client does and twice what etcd's
-	// server allows by default. This edge writes more often than that.
-	pingEvery = 10 * time.Second
+	// ackTimeout is how long sent data may stay unacknowledged. gRPC sets it as TCP_USER_TIMEOUT, so
+	// the connection to a dead machine ends without a RST.
+	ackTimeout = 1500 * time.Millisecond
+	// pingInterval is gRPC's minimum, and twice the shortest interval that etcd allows by default. An
+	// edge sends other calls more often than that.
+	pingInterval = 10 * time.Second
 )
 
-func (o ConnectOptions) validate() error {
+func (o Options) validate() error {
 	var wrong []error
 	if len(o.Endpoints) == 0 {
 		wrong = append(wrong, errors.New("no endpoint is given"))
@@ -73,37 +75,31 @@ func (o ConnectOptions) validate() error {
 	if o.DialTimeout < 0 {
 		wrong = append(wrong, fmt.Errorf("dial timeout %s: allowed more than 0", o.DialTimeout))
 	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("etcd connection: %w", errors.Join(wrong...))
-	}
-	return nil
+	return errors.Join(wrong...)
 }
 
-// Connect returns a client of etcd, which the caller closes. It does not wait
-// for etcd, so an edge starts without it too, and fails only on bad options.
-func Connect(o ConnectOptions) (*clientv3.Client, error) {
+// Connect returns a client, which the caller closes. It does not wait for etcd, so that an edge can
+// start during an outage. It fails only on invalid options.
+func Connect(o Options) (*clientv3.Client, error) {
 	if err := o.validate(); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("etcd connection: %w", err)
 	}
-	if o.DialTimeout == 0 {
-		o.DialTimeout = defaultDialTimeout
-	}
+	o.DialTimeout = cmp.Or(o.DialTimeout, 2*time.Second)
 	cfg := clientv3.Config{
 		Endpoints:            o.Endpoints,
 		DialTimeout:          o.DialTimeout,
-		DialKeepAliveTime:    pingEvery,
-		DialKeepAliveTimeout: deadAfter,
-		// What matters of its errors is returned and logged by the callers.
+		DialKeepAliveTime:    pingInterval,
+		DialKeepAliveTimeout: ackTimeout,
+		// Callers log the errors that matter.
 		Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-			// gRPC's own wait grows to two minutes: too long for an etcd that
-			// comes back.
+			// gRPC's default grows to two minutes, which delays the recovery after an outage.
 			Backoff:           grpcbackoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: o.DialTimeout,
 		})},
 	}
 	if strings.HasPrefix(o.Endpoints[0], "https://") {
-		// It takes the place of what etcd's client makes of cfg.TLS, a copy for good.
+		// Not cfg.TLS: etcd's client would copy it once and never see new certificates.
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(freshTLS{credentials.NewTLS(nil), o.TLS}))
 	}
 	var members silentMembers
@@ -111,9 +107,8 @@ func Connect(o ConnectOptions) (*clientv3.Client, error) {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(members.limit))
 	}
 	if o.Username != "" {
-		// Given a name and a password, New asks etcd for a token and fails
-		// when etcd is away. Given a token it does not; etcd refuses this
-		// one, and then the client asks for its own.
+		// With a name and a password, New asks for a token and fails if etcd is down. With a token
+		// it does not. etcd rejects this one later, and the client then logs in.
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(logIn(cfg, o.Password)))
 		cfg.Token = "none-yet"
 	}
@@ -128,8 +123,8 @@ func Connect(o ConnectOptions) (*clientv3.Client, error) {
 	return client, nil
 }
 
-// logIn asks for a token on a connection of its own. On the client's connection each call comes
-// with the token before, and etcd 3.4 grants none to a call whose token has ended.
+// logIn asks for a token on a separate connection. On the client's connection every call carries
+// the previous token, and etcd 3.4 rejects a login that comes with an expired one.
 func logIn(cfg clientv3.Config, password func() (string, error)) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		login, ok := req.(*etcdserverpb.AuthenticateRequest)
@@ -149,12 +144,12 @@ func logIn(cfg clientv3.Config, password func() (string, error)) grpc.UnaryClien
 	}
 }
 
-// minMemberTime is the least that one call to one member may take: several round trips between
-// continents.
+// minMemberTime is the shortest timeout of a call to one member: several intercontinental round
+// trips.
 const minMemberTime = 500 * time.Millisecond
 
-// silentMembers keeps calls away from a member whose process stands still. gRPC alone closes
-// its connection only after [pingEvery] and [deadAfter].
+// silentMembers keeps calls away from a member whose process hangs. gRPC alone would close the
+// connection only after [pingInterval] and [ackTimeout].
 type silentMembers struct {
 	client   *clientv3.Client
 	checking atomic.Bool
@@ -163,7 +158,7 @@ type silentMembers struct {
 // limit gives one member a third of the time that is left to read a key, to write or to grant
 // a lease. etcd's client sends each call to the next member in turn. After Unavailable it
 // repeats reads and grants itself. It leaves transactions to the caller, who must
-// know that etcd may have made them.
+// know that etcd may have committed them.
 func (s *silentMembers) limit(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	deadline, limited := ctx.Deadline()
 	switch r := req.(type) {
@@ -183,36 +178,34 @@ func (s *silentMembers) limit(ctx context.Context, method string, req, reply any
 		return err
 	}
 	if s.checking.CompareAndSwap(false, true) {
-		go s.reconnect()
+		go func() {
+			defer s.checking.Store(false)
+			ReconnectSilent(s.client)
+		}()
 	}
 	return status.Error(codes.Unavailable, "member of etcd does not answer")
 }
 
-// reconnect replaces the connections to the members that do not answer. The new ones get no
-// calls until the member answers. Calls on the old ones may still end.
-func (s *silentMembers) reconnect() {
-	defer s.checking.Store(false)
-	ctx, cancel := context.WithTimeout(s.client.Ctx(), 2*minMemberTime)
+// ReconnectSilent replaces the connections to the members that do not answer. The new ones get no
+// calls until the member answers. Calls on the old ones may still finish.
+func ReconnectSilent(client *clientv3.Client) {
+	ctx, cancel := context.WithTimeout(client.Ctx(), 2*minMemberTime)
 	defer cancel()
-	all := s.client.Endpoints()
-	silent := make([]bool, len(all))
+	all := client.Endpoints()
+	answering := slices.Clone(all)
 	var checks sync.WaitGroup
 	for n, endpoint := range all {
 		checks.Go(func() {
-			_, err := s.client.Status(ctx, endpoint)
-			silent[n] = err != nil && ctx.Err() != nil
+			if _, err := client.Status(ctx, endpoint); err != nil && ctx.Err() != nil {
+				answering[n] = ""
+			}
 		})
 	}
 	checks.Wait()
-	var answering []string
-	for n, endpoint := range all {
-		if !silent[n] {
-			answering = append(answering, endpoint)
-		}
-	}
+	answering = slices.DeleteFunc(answering, func(endpoint string) bool { return endpoint == "" })
 	if len(answering) > 0 && len(answering) < len(all) {
-		s.client.SetEndpoints(answering...)
-		s.client.SetEndpoints(all...)
+		client.SetEndpoints(answering...)
+		client.SetEndpoints(all...)
 	}
 }
 
