@@ -117,10 +117,12 @@ func (s *Server) listeners() []*listener {
 
 // Close closes the listeners. After Run it does nothing.
 func (s *Server) Close() error {
-	var errs []error
-	for _, l := range s.listeners() {
-		errs = append(errs, l.Close())
+	errs := make([]error, len(s.listeners()))
+	var closing sync.WaitGroup // each listener waits for its last handshakes
+	for n, l := range s.listeners() {
+		closing.Go(func() { errs[n] = l.Close() })
 	}
+	closing.Wait()
 	return errors.Join(errs...)
 }
 
