@@ -20,27 +20,26 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// What a shell answers for programs that cannot be run, and adds to a signal.
+// Exit codes as in a shell. The number of a signal is added to exitSignal.
 const (
 	exitNotExecutable = 126
 	exitNotFound      = 127
 	exitSignal        = 128
 )
 
-// child is what register runs.
+// child is the program that register runs.
 type child struct {
 	name     string
 	command  *exec.Cmd
-	stopping atomic.Bool   // it is to end
-	exited   chan struct{} // closed when it has ended
+	stopping atomic.Bool     // it has been asked to stop
+	running  context.Context // ends when the program has exited
 }
 
-// startChild runs a command in a process group of its own, so that the
-// terminal's Ctrl-C reaches it in order: after the drain. The kernel ends it
-// when this program is killed; the calling goroutine must be locked to a thread
-// that lives as long as this program, for Linux goes by the thread.
+// startChild runs a command in its own process group, so that Ctrl-C does not reach it before the
+// drain. If this process is killed, the kernel sends the child SIGTERM. Linux ties that to the
+// parent thread, so the caller must be locked to a thread that lives as long as this process.
 func startChild(args []string, stdout, stderr io.Writer, log *slog.Logger) (*child, error) {
-	p := &child{name: args[0], command: exec.Command(args[0], args[1:]...), exited: make(chan struct{})}
+	p := &child{name: args[0], command: exec.Command(args[0], args[1:]...)}
 	p.command.Stdout, p.command.Stderr = stdout, stderr
 	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	if err := p.command.Start(); err != nil {
@@ -51,9 +50,11 @@ func startChild(args []string, stdout, stderr io.Writer, log *slog.Logger) (*chi
 		return nil, exitError{code, fmt.Errorf("run %s: %w", p.name, err)}
 	}
 	started := time.Now()
+	var exited context.CancelFunc
+	p.running, exited = context.WithCancel(context.Background())
 	go func() {
-		defer close(p.exited)
-		_ = p.command.Wait() // code tells
+		defer exited()
+		_ = p.command.Wait() // see code
 		p.logEnd(log, time.Since(started))
 	}()
 	return p, nil
@@ -70,25 +71,23 @@ func (p *child) logEnd(log *slog.Logger, ran time.Duration) {
 	if p.stopping.Load() {
 		log.Info("program ended")
 	} else {
-		log.Warn("program ended, though nobody stopped it")
+		log.Warn("program ended unexpectedly")
 	}
 }
 
-// signal reaches the whole group; a program that has ended gets none.
+// signal sends a signal to the process group, unless the program has exited.
 func (p *child) signal(s syscall.Signal) {
-	select {
-	case <-p.exited:
-	default:
+	if p.running.Err() == nil {
 		_ = syscall.Kill(-p.command.Process.Pid, s) // it may have ended by now
 	}
 }
 
-// sameStop is how soon after the first signal another one is the same wish to stop:
-// timeout(1), for one, signals a process and then its group.
-const sameStop = time.Second
+// duplicateSignalWindow is how long after the first stop signal another one is ignored. For
+// example, timeout(1) signals a process and then its group.
+const duplicateSignalWindow = time.Second
 
-// relay passes signals on until ctx ends. The first SIGINT or SIGTERM is the
-// caller's, who drains first; the second kills the program at once.
+// relay forwards signals until ctx ends. The caller handles the first SIGINT or SIGTERM by
+// draining. The second kills the program.
 func (p *child) relay(ctx context.Context) {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
@@ -105,7 +104,7 @@ func (p *child) relay(ctx context.Context) {
 			case asked.IsZero():
 				asked = time.Now()
 				p.stopping.Store(true)
-			case time.Since(asked) >= sameStop:
+			case time.Since(asked) >= duplicateSignalWindow:
 				p.signal(syscall.SIGKILL)
 			}
 		}
@@ -117,14 +116,14 @@ func (p *child) stop(grace time.Duration) {
 	p.stopping.Store(true)
 	p.signal(syscall.SIGTERM)
 	select {
-	case <-p.exited:
+	case <-p.running.Done():
 	case <-time.After(grace):
 		p.signal(syscall.SIGKILL)
-		<-p.exited
+		<-p.running.Done()
 	}
 }
 
-// code is the exit code, once it has ended, as a shell has it.
+// code returns the exit code as a shell would. The program must have exited.
 func (p *child) code() int {
 	status, ok := p.command.ProcessState.Sys().(syscall.WaitStatus)
 	if ok && status.Signaled() {
@@ -133,11 +132,11 @@ func (p *child) code() int {
 	return p.command.ProcessState.ExitCode()
 }
 
-// readiness is how the program is known to serve.
+// readiness is the check that the program must pass before it is registered.
 type readiness struct {
 	address  string
 	protocol federation.Protocol
-	path     string // "" asks for a connection only
+	path     string // if empty, accepting a connection is enough
 	timeout  time.Duration
 }
 
@@ -158,7 +157,7 @@ func (r readiness) await(ctx context.Context, name string, log *slog.Logger) err
 			return nil
 		}
 		if timeout, ok := errors.AsType[net.Error](err); failure == nil || !ok || !timeout.Timeout() {
-			failure = err // the last check is cut short, which says nothing
+			failure = err // a timeout would hide a more useful earlier error
 		}
 		select {
 		case <-ctx.Done():
@@ -190,18 +189,12 @@ func (r readiness) check(ctx context.Context) error {
 		// The edges verify the certificate. Here it may be for a name that only they use.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // as Kubernetes' probes
 	}
+	transport.Protocols.SetHTTP1(r.protocol == federation.HTTP1 || r.protocol == federation.HTTPS)
+	transport.Protocols.SetHTTP2(r.protocol == federation.H2)
+	transport.Protocols.SetUnencryptedHTTP2(r.protocol == federation.H2C)
 	scheme := "http"
-	switch r.protocol {
-	case federation.H2C:
-		transport.Protocols.SetUnencryptedHTTP2(true)
-	case federation.H2:
+	if r.protocol == federation.H2 || r.protocol == federation.HTTPS {
 		scheme = "https"
-		transport.Protocols.SetHTTP2(true)
-	case federation.HTTPS:
-		scheme = "https"
-		transport.Protocols.SetHTTP1(true)
-	case federation.HTTP1:
-		transport.Protocols.SetHTTP1(true)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+r.address+r.path, nil)
 	if err != nil {

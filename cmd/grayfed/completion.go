@@ -10,10 +10,10 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// completionTimeout bounds what the shell waits for a live edge.
+// completionTimeout limits how long the shell waits for an edge.
 const completionTimeout = time.Second
 
-// complete says what the shell offers for a flag of the command.
+// complete registers the shell completion of a flag.
 func complete(command *cobra.Command, flag string, offer cobra.CompletionFunc) {
 	if err := command.RegisterFlagCompletionFunc(flag, offer); err != nil {
 		panic(err) // the flag was not defined: a mistake in this program
@@ -22,15 +22,29 @@ func complete(command *cobra.Command, flag string, offer cobra.CompletionFunc) {
 
 // completeFiles offers files for a flag: those with the extensions, or any.
 func completeFiles(command *cobra.Command, flag string, extensions ...string) {
-	complete(command, flag, func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(extensions) == 0 {
-			return nil, cobra.ShellCompDirectiveDefault
-		}
-		return extensions, cobra.ShellCompDirectiveFilterFileExt
-	})
+	directive := cobra.ShellCompDirectiveDefault
+	if len(extensions) > 0 {
+		directive = cobra.ShellCompDirectiveFilterFileExt
+	}
+	complete(command, flag, cobra.FixedCompletions(extensions, directive))
 }
 
-// live offers what a running edge knows; nothing where none answers soon.
+// completeWords offers fixed values for a flag.
+func completeWords(command *cobra.Command, flag string, words ...string) {
+	complete(command, flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// firstArgument limits a completion to the first argument.
+func firstArgument(offer cobra.CompletionFunc) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) > 0 {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return offer(cmd, args, typed)
+	}
+}
+
+// live returns a completion that queries an edge. It offers nothing if the edge does not answer.
 func (c *connection) live(list func(context.Context, *api.Client, string) ([]string, error)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		client, err := c.client(completionTimeout)
@@ -38,10 +52,7 @@ func (c *connection) live(list func(context.Context, *api.Client, string) ([]str
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer client.Close()
-		names, err := list(cmd.Context(), client, typed)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
+		names, _ := list(cmd.Context(), client, typed) // none after an error
 		directive := cobra.ShellCompDirectiveNoFileComp
 		if len(names) > 0 && strings.HasSuffix(names[0], "/") {
 			directive |= cobra.ShellCompDirectiveNoSpace
@@ -55,11 +66,7 @@ func serviceNames(ctx context.Context, client *api.Client, _ string) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, len(list.Services))
-	for i, s := range list.Services {
-		names[i] = s.Name
-	}
-	return names, nil
+	return collect(list.Services, func(s api.Service) string { return s.Name }), nil
 }
 
 func releaseNames(ctx context.Context, client *api.Client, _ string) ([]string, error) {
@@ -67,14 +74,10 @@ func releaseNames(ctx context.Context, client *api.Client, _ string) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, len(list.Releases))
-	for i, r := range list.Releases {
-		names[i] = r.Name
-	}
-	return names, nil
+	return collect(list.Releases, func(r api.Release) string { return r.Name }), nil
 }
 
-// instanceKeys are services up to the slash, and SERVICE/ID after it.
+// instanceKeys returns "SERVICE/" until a slash is typed, and then "SERVICE/ID".
 func instanceKeys(ctx context.Context, client *api.Client, typed string) ([]string, error) {
 	service, _, slash := strings.Cut(typed, "/")
 	if !slash {
@@ -88,9 +91,5 @@ func instanceKeys(ctx context.Context, client *api.Client, typed string) ([]stri
 	if err != nil {
 		return nil, err
 	}
-	keys := make([]string, len(list.Instances))
-	for i, instance := range list.Instances {
-		keys[i] = service + "/" + instance.ID
-	}
-	return keys, nil
+	return collect(list.Instances, func(instance api.Instance) string { return service + "/" + instance.ID }), nil
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ import (
 
 const defaultEdge = "http://127.0.0.1:9081"
 
-// What replaces the flags that every call needs. Flags win.
+// Environment variables with the defaults of the connection's flags.
 const (
 	edgeEnv      = "GRAYFED_EDGE" // URLs of edges, separated by commas, the nearest first
 	tokenFileEnv = "GRAYFED_TOKEN_FILE"
@@ -29,7 +30,7 @@ func edgesFromEnv() []string {
 	return strings.Split(cmp.Or(os.Getenv(edgeEnv), defaultEdge), ",")
 }
 
-// credentials are what edges off loopback want.
+// credentials are the flags for edges with TLS and tokens.
 type credentials struct {
 	tokenFile string
 	caFile    string
@@ -43,14 +44,10 @@ func (c *credentials) register(command *cobra.Command) {
 	completeFiles(command, "ca-file", "pem", "crt")
 }
 
-// fromEnv takes from the environment what no flag says.
-func (c *credentials) fromEnv() {
+// resolve applies the environment's defaults and checks that the files can be read.
+func (c *credentials) resolve() error {
 	c.tokenFile = cmp.Or(c.tokenFile, os.Getenv(tokenFileEnv))
 	c.caFile = cmp.Or(c.caFile, os.Getenv(caFileEnv))
-}
-
-// check reads the files, so that a mistake in one is an error of the call.
-func (c *credentials) check() error {
 	if c.tokenFile != "" {
 		if _, err := api.ReadToken(c.tokenFile); err != nil {
 			return fmt.Errorf("read the token (--token-file, %s): %w", tokenFileEnv, err)
@@ -70,18 +67,39 @@ type connection struct {
 	edge string
 }
 
-func (c *connection) register(command *cobra.Command) {
+// attach adds the connection's flags to a command, and has it call run with a client.
+func (c *connection) attach(command *cobra.Command, run func(client *api.Client, args []string) error) {
+	command.RunE = func(_ *cobra.Command, args []string) error {
+		client, err := c.client(callTimeout)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		return c.advise(run(client, args))
+	}
 	command.Flags().StringVar(&c.edge, "edge", "", "URL of an edge's API (default: $"+edgeEnv+", else "+defaultEdge+")")
 	complete(command, "edge", cobra.NoFileCompletions)
-	c.credentials.register(command)
+	c.register(command)
 }
 
-// client is one for the edge that the flags, the environment or the default
-// name.
+// query makes a command fetch one value from an edge and print it in the format of -o.
+func query[T any](command *cobra.Command, to *connection, fetch func(*api.Client, context.Context) (T, error), table func(T) string) *cobra.Command {
+	var as format
+	as.register(command)
+	to.attach(command, func(client *api.Client, _ []string) error {
+		value, err := fetch(client, command.Context())
+		if err != nil {
+			return err
+		}
+		return as.print(command, value, table(value))
+	})
+	return command
+}
+
+// client returns a client for the edge that the flags, the environment or the default name.
 func (c *connection) client(timeout time.Duration) (*api.Client, error) {
 	url := cmp.Or(c.edge, edgesFromEnv()[0])
-	c.fromEnv()
-	if err := c.check(); err != nil {
+	if err := c.resolve(); err != nil {
 		return nil, err
 	}
 	client, err := api.NewClient(api.ClientOptions{URL: url, TokenFile: c.tokenFile, CAFile: c.caFile, Timeout: timeout})
@@ -91,7 +109,7 @@ func (c *connection) client(timeout time.Duration) (*api.Client, error) {
 	return client, nil
 }
 
-// advise adds what to do to an edge's error.
+// advise adds a hint on the relevant flag to an error, if there is one.
 func (c *connection) advise(err error) error {
 	if _, ok := errors.AsType[*api.UnreachableError](err); ok && c.edge == "" && os.Getenv(edgeEnv) == "" {
 		return fmt.Errorf("%w; name another with --edge or %s", err, edgeEnv)
@@ -99,10 +117,10 @@ func (c *connection) advise(err error) error {
 	return c.credentials.advise(err)
 }
 
-// advise adds what to do when an edge refuses a call.
+// advise adds a hint to errors that a wrong CA, token or port causes.
 func (c *credentials) advise(err error) error {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w; --ca-file or %s names it", err, caFileEnv)
+		return fmt.Errorf("%w; use --ca-file or %s", err, caFileEnv)
 	}
 	problem, ok := errors.AsType[*api.Problem](err)
 	if !ok {
@@ -112,9 +130,9 @@ func (c *credentials) advise(err error) error {
 	case problem.Status == http.StatusUnauthorized && c.tokenFile == "":
 		return fmt.Errorf("%w; name a file with a token: --token-file or %s", err, tokenFileEnv)
 	case problem.Status == http.StatusUnauthorized:
-		return fmt.Errorf("%w; the token in %s is none of this edge's", err, c.tokenFile)
+		return fmt.Errorf("%w; check the token in %s", err, c.tokenFile)
 	case problem.Status == http.StatusNotFound && problem.Type == api.ProblemBlank:
-		return fmt.Errorf("%w; is this the edge's admin.address, and not the one for requests?", err)
+		return fmt.Errorf("%w; is this the edge's admin.address, and not its data port?", err)
 	}
 	return err
 }

@@ -258,9 +258,9 @@ func TestDevIsSteered(t *testing.T) {
 	explain := []string{"explain", "/api/v1/users/42", "--release-tag", "v2-beta"}
 	has(to(0, explain...), "goes to az1-v2-beta in az1", "rung canary-local", "reason in-release")
 	has(to(0, "explain", "/api/v1/users/42"), "goes to az1-v1 in az1", "rung baseline-local", "reason untagged")
-	has(to(0, "explain", "/"), "is answered 404")
+	has(to(0, "explain", "/"), "gets status 404")
 
-	has(to(1, "drain", "user-service/az1-v2-beta"), "user-service/az1-v2-beta drains")
+	has(to(1, "drain", "user-service/az1-v2-beta"), "user-service/az1-v2-beta is draining")
 	eventually(t, "tagged requests leave az1", func() error {
 		got, _, err := d.ask(http.DefaultClient, 0, "x-release-tag", "v2-beta")
 		if err == nil && (got.Zone != "az2" || got.Version != "v2-beta") {

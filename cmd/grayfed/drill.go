@@ -78,9 +78,7 @@ func newDrillListCommand() *cobra.Command {
 				}
 				rows[i] = []string{d.Name, list[i].Duration, strconv.Itoa(d.Load.Rate) + "/s", about}
 			}
-			return as.write(cmd.OutOrStdout(), list, func(out io.Writer) error {
-				return writeTable(out, []string{"NAME", "LOAD", "RATE", "ABOUT"}, rows, "no drills")
-			})
+			return as.print(cmd, list, formatTable([]string{"NAME", "LOAD", "RATE", "ABOUT"}, rows, "no drills"))
 		},
 	}
 	as.register(command)

@@ -25,28 +25,27 @@ func newEdgeCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "edge -c FILE",
 		Short: "Run the edge of one zone",
-		Long: `Runs the edge of one zone with the settings in FILE: its gateway on the data
-port, its HTTP API on the admin port, joined to the other edges by gossip and by
-etcd. Routes, services and releases come from the documents that FILE names, and
-are followed as they change.
+		Long: `Runs the edge of one zone with the settings in FILE. The edge proxies requests on the
+data port, serves its HTTP API on the admin port, and joins the other edges through gossip
+and etcd. Routes, services and releases come from the documents that FILE names, which
+are reloaded when they change. If FILE is invalid, each problem is printed on one line.
 
-SIGTERM stops it: it serves clients until load balancers have noticed, and then lets
-requests end. A second SIGTERM ends it at once. SIGHUP has it read everything again at once: FILE, documents,
-certificates, tokens and keys. It applies what can change in a running edge, and logs
-which settings need a restart.
+On SIGTERM the edge fails its readiness check, serves until load balancers have noticed,
+and lets requests in flight finish. A second SIGTERM ends it immediately.
 
-Everything that is wrong with FILE is printed, one problem a line.`,
+On SIGHUP it reloads FILE, documents, certificates, tokens and keys, and logs which
+changed settings need a restart.`,
 		Example: `  grayfed edge -c /etc/grayfed/edge.yaml
-  grayfed validate /etc/grayfed/edge.yaml /etc/grayfed/documents   # first`,
+  grayfed validate /etc/grayfed/edge.yaml /etc/grayfed/documents   # check the files before starting`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" {
-				return usageError(fmt.Errorf("name the settings: grayfed edge -c edge.yaml"))
+				return usageError(fmt.Errorf("name the settings file: grayfed edge -c edge.yaml"))
 			}
 			if os.Getenv("GOGC") == "" {
 				debug.SetGCPercent(gcPercent)
 			}
-			signal.Ignore(syscall.SIGPIPE) // clients are served, whatever becomes of the log's reader
+			signal.Ignore(syscall.SIGPIPE) // keep serving if the reader of the log exits
 			hangups := make(chan os.Signal, 1)
 			signal.Notify(hangups, syscall.SIGHUP)
 			defer signal.Stop(hangups)
@@ -71,8 +70,8 @@ Everything that is wrong with FILE is printed, one problem a line.`,
 		},
 	}
 	command.Flags().StringVarP(&file, "config", "c", "", "settings of the edge (edge.yaml)")
-	command.Flags().StringVar(&clock, "clock-file", "", "file that sets the wall clock off, for drills: +1h")
-	_ = command.Flags().MarkHidden("clock-file") // it is there
+	command.Flags().StringVar(&clock, "clock-file", "", "for drills: file with an offset for the wall clock, such as +1h")
+	_ = command.Flags().MarkHidden("clock-file") // the flag exists
 	completeFiles(command, "config", "yaml", "yml")
 	return command
 }

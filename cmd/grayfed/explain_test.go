@@ -35,11 +35,11 @@ func TestExplainWhatGoesNowhere(t *testing.T) {
 		status int
 		says   string
 	}{
-		api.OutcomeQueued:           {0, "waits until an instance has room"},
-		api.OutcomeNoRoute:          {404, "is answered 404: no route matches"},
-		api.OutcomeMethodNotAllowed: {405, "is answered 405"},
-		api.OutcomeBadRequest:       {400, "is answered 400"},
-		api.OutcomeUnavailable:      {503, "is answered 503: no rung has a usable instance"},
+		api.OutcomeQueued:           {0, "is queued"},
+		api.OutcomeNoRoute:          {404, "gets status 404: no route matches"},
+		api.OutcomeMethodNotAllowed: {405, "gets status 405"},
+		api.OutcomeBadRequest:       {400, "gets status 400"},
+		api.OutcomeUnavailable:      {503, "gets status 503: no rung has a usable instance"},
 		"of-a-later-version":        {418, "of-a-later-version (418)"},
 	} {
 		edge.locked(func() {

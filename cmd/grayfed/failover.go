@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"net"
 	"strconv"
 	"strings"
@@ -11,20 +10,17 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-func failoverTable(f *api.Failover, out io.Writer) error {
+func failoverTable(f *api.Failover) string {
 	var rows [][]string
 	for _, e := range f.Entries {
 		id := e.Edge
 		if id == f.Edge {
 			id += "*"
 		}
-		addresses := make([]string, 0, len(e.Addresses))
-		for _, address := range e.Addresses {
-			addresses = append(addresses, net.JoinHostPort(address, strconv.Itoa(e.Port)))
-		}
+		addresses := collect(e.Addresses, func(ip string) string { return net.JoinHostPort(ip, strconv.Itoa(e.Port)) })
 		consul, probe := e.Consul, e.Probe
 		if !f.Consul.Configured {
-			consul = "" // there is nothing to be unknown
+			consul = "" // instead of "unknown"
 		}
 		if e.Edge == f.Edge && probe == "unknown" {
 			probe = "" // it does not probe itself
@@ -35,18 +31,15 @@ func failoverTable(f *api.Failover, out io.Writer) error {
 		})
 	}
 	head := []string{"EDGE", "ZONE", "ROLE", "STATE", "WEIGHT", "DNS SHARE", "CONSUL", "GOSSIP", "PROBE", "ADDRESSES"}
-	if err := writeTable(out, head, rows, "no edge has an entry in DNS"); err != nil {
-		return err
-	}
+	table := formatTable(head, rows, "no edge has an entry in DNS")
 	if f.Decision == nil {
-		_, err := fmt.Fprintf(out, "\n%s has no failover section\n", f.Edge)
-		return err
+		return table + "\n" + f.Edge + " has no failover section\n"
 	}
 	d, where := f.Decision, "out of service"
 	if d.InService {
 		where = "in service with weight " + strconv.Itoa(d.Weight)
 	}
-	lines := []string{fmt.Sprintf("\n* answered; it is %s since %s: %s", where, d.Since.UTC().Format(time.RFC3339), d.Reason)}
+	lines := []string{table, fmt.Sprintf("* this edge is %s since %s: %s", where, d.Since.UTC().Format(time.RFC3339), d.Reason)}
 	switch {
 	case f.Role != "standby" || d.InService:
 	case d.NotArmed == "":
@@ -78,12 +71,11 @@ func failoverTable(f *api.Failover, out io.Writer) error {
 	for i := range f.Entries {
 		lines = append(lines, disagreements(&f.Entries[i])...)
 	}
-	_, err := fmt.Fprintln(out, strings.Join(lines, "\n"))
-	return err
+	return strings.Join(lines, "\n") + "\n"
 }
 
-// disagreements returns a hint for each means by which an edge looks dead that another means
-// finds alive. Consul's check fails as well while an edge is not ready.
+// disagreements returns a hint for each source that finds an edge dead while another finds it
+// alive. It skips edges that are not ready, which fail Consul's check.
 func disagreements(e *api.FailoverEntry) []string {
 	switch {
 	case e.State == "leaving", e.State == "not_ready", e.Consul != "alive" && e.Gossip != "alive" && e.Probe != "alive":
@@ -93,13 +85,13 @@ func disagreements(e *api.FailoverEntry) []string {
 			"its Consul agent cannot report it, because of an expired ACL token for example: stop that agent, and Consul finds the edge dead"}
 	}
 	var hints []string
-	for _, means := range []struct{ name, verdict, check string }{
+	for _, source := range []struct{ name, verdict, check string }{
 		{"consul", e.Consul, "its edge.yaml has a consul section with the same service, and that its Consul agent runs and reaches the others"},
 		{"gossip", e.Gossip, "this edge and that one reach each other's gossip port by UDP and TCP"},
 		{"probe", e.Probe, "this edge can connect to its listen.address"},
 	} {
-		if means.verdict == "dead" {
-			hints = append(hints, fmt.Sprintf("%s: finds %s dead, which others find alive. If this lasts, check that %s", means.name, e.Edge, means.check))
+		if source.verdict == "dead" {
+			hints = append(hints, fmt.Sprintf("%s: finds %s dead, which others find alive. If this lasts, check that %s", source.name, e.Edge, source.check))
 		}
 	}
 	return hints

@@ -20,11 +20,8 @@ func standbyFailover(notArmed string) *api.Failover {
 
 func table(t *testing.T, f *api.Failover) string {
 	t.Helper()
-	var out strings.Builder
-	if err := failoverTable(f, &out); err != nil {
-		t.Fatal(err)
-	}
-	return out.String()
+	out := failoverTable(f)
+	return out
 }
 
 // TestFailoverShowsWhetherAStandbyIsArmed: nobody needs to know which line is missing.

@@ -81,14 +81,9 @@ func TestGetInstancesOfOneService(t *testing.T) {
 // TestListsSayThatTheyAreOld: the edge has lost etcd.
 func TestListsSayThatTheyAreOld(t *testing.T) {
 	since := time.Now().Add(-time.Hour)
-	var services, instances strings.Builder
-	if err := servicesTable(&api.Services{StaleSince: since}, &services); err != nil {
-		t.Error(err)
-	}
-	if err := instancesTable(&api.Instances{StaleSince: since}, &instances); err != nil {
-		t.Error(err)
-	}
-	for _, got := range []string{services.String(), instances.String()} {
+	services := servicesTable(&api.Services{StaleSince: since})
+	instances := instancesTable(&api.Instances{StaleSince: since})
+	for _, got := range []string{services, instances} {
 		if !strings.Contains(got, "etcd does not answer this edge") || !strings.Contains(got, "1h0m") {
 			t.Errorf("printed %s", got)
 		}
@@ -123,7 +118,7 @@ func TestTokens(t *testing.T) {
 	token := write("token", standInToken+"\n")
 	to := []string{"drain", "user-service/az1-v1", "--edge", edge.URL}
 
-	if got := grayfed(t, append(to, "--ca-file", ca, "--token-file", token)...); got.code != 0 || got.stdout != "user-service/az1-v1 drains\n" {
+	if got := grayfed(t, append(to, "--ca-file", ca, "--token-file", token)...); got.code != 0 || got.stdout != "user-service/az1-v1 is draining\n" {
 		t.Errorf("with all there is to give: %+v", got)
 	}
 	refused(t, grayfed(t, append(to, "--token-file", token)...), 1, "certificate is not trusted: name the CA", "--ca-file")

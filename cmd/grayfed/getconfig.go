@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,56 +16,36 @@ import (
 
 func newGetConfigCommand() *cobra.Command {
 	var to connection
-	var as format
 	var changed bool
 	command := &cobra.Command{
 		Use:   "config [KEY|DOCUMENT]",
 		Short: "Show the settings that the edge runs with, and where each comes from",
-		Long: `Shows every key of edge.yaml and of the active documents with the value that counts,
-defaults included, and where it comes from: a file and line, an environment variable,
-another setting, or the default. The content of files is not shown.`,
+		Long: `Shows the effective value of every key of edge.yaml and of the active documents, and
+its source: a file and line, an environment variable, another setting, or the default.
+Secrets that are read from files are not shown.`,
 		Example: `  grayfed get config --changed
   grayfed get config listen.timeouts
   grayfed get config Route/api-v1-users -o yaml`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return fmt.Errorf("name one key or document, or none for all, and not %d", len(args))
-			}
-			return nil
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			client, err := to.client(callTimeout)
-			if err != nil {
-				return err
-			}
-			defer client.Close()
-			key := strings.Join(args, "")
-			settings, err := client.Config(cmd.Context(), key)
-			if err != nil {
-				return to.advise(err)
-			}
-			if len(settings.Settings)+len(settings.Contents) == 0 && key != "" {
-				return fmt.Errorf("the edge has no setting and no document %q; grayfed get config lists all", key)
-			}
-			if changed {
-				onlyChanged(settings)
-			}
-			return as.write(cmd.OutOrStdout(), settings, func(out io.Writer) error { return writeConfig(out, settings, key == "") })
-		},
+		Args:              argumentCount(0, 1, "name one key or document, or none for all"),
+		ValidArgsFunction: firstArgument(to.live(configKeys)),
 	}
-	command.Flags().BoolVar(&changed, "changed", false, "leave out what has its default")
-	to.register(command)
-	as.register(command)
-	command.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if len(args) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+	command.Flags().BoolVar(&changed, "changed", false, "omit settings that come from defaults")
+	return query(command, &to, func(client *api.Client, ctx context.Context) (*api.Config, error) {
+		key := command.Flags().Arg(0)
+		settings, err := client.Config(ctx, key)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(settings.Settings)+len(settings.Contents) == 0 && key != "":
+			return nil, fmt.Errorf("the edge has no setting and no document %q; grayfed get config lists all", key)
+		case changed:
+			onlyChanged(settings)
 		}
-		return to.live(configKeys)(cmd, args, typed)
-	}
-	return command
+		return settings, nil
+	}, func(c *api.Config) string { return configText(c, command.Flags().Arg(0) == "") })
 }
 
-// configKeys are the keys of edge.yaml and the names of the documents.
+// configKeys returns the keys of edge.yaml and the names of documents that begin with typed.
 func configKeys(ctx context.Context, client *api.Client, typed string) (keys []string, err error) {
 	settings, err := client.Config(ctx, "")
 	if err != nil {
@@ -94,9 +73,8 @@ func onlyChanged(c *api.Config) {
 	}
 }
 
-// writeConfig prints settings in groups; with status, it says which documents are
-// active.
-func writeConfig(out io.Writer, c *api.Config, status bool) error {
+// configText formats settings in groups. With status, it adds which documents are active.
+func configText(c *api.Config, status bool) string {
 	var text strings.Builder
 	if len(c.Settings) > 0 {
 		text.WriteString(c.File + "\n")
@@ -122,17 +100,16 @@ func writeConfig(out io.Writer, c *api.Config, status bool) error {
 		fmt.Fprintf(&text, "%s/%s   %s:%d\n", d.Kind, d.Name, d.File, d.Line)
 		writeSettings(&text, d.File, d.Settings, false)
 	}
-	_, err := io.WriteString(out, text.String())
-	return err
+	return text.String()
 }
 
-// settingsRejected is the line before what is wrong with edge.yaml.
+// settingsRejected introduces the problems of edge.yaml.
 const settingsRejected = "edge.yaml is invalid: the edge keeps its previous settings, but a restart would fail:"
 
 // widestValue bounds the column of values; longer ones push the next column away.
 const widestValue = 40
 
-// writeSettings prints a line for each setting. With gaps, sections are apart.
+// writeSettings prints a line for each setting. With gaps, an empty line separates sections.
 func writeSettings(text *strings.Builder, file string, settings []api.Setting, gaps bool) {
 	keys, values := 0, 0
 	for _, s := range settings {
@@ -168,8 +145,7 @@ func valueText(s api.Setting) string {
 	}
 }
 
-// sourceText is "edge.yaml:12", "$PORT in edge.yaml:12", "from gossip.bind" or
-// "default".
+// sourceText returns "edge.yaml:12", "$PORT in edge.yaml:12", "from gossip.bind" or "default".
 func sourceText(s api.Setting, file string) string {
 	at := fmt.Sprintf("%s:%d", filepath.Base(file), s.Line)
 	switch s.Source {

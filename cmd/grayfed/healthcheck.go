@@ -4,30 +4,25 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"github.com/grayfed/grayfed/edge/api"
 )
 
 func newHealthcheckCommand() *cobra.Command {
-	var to connection
 	command := &cobra.Command{
 		Use:   "healthcheck",
 		Short: "Report whether an edge is ready",
-		Long: `Asks an edge whether it is ready for requests, as its /readyz says. Exit code 1 when
-it is not, with the reason. Container engines can run it in the edge's container.`,
+		Long: `Checks an edge's /readyz. If the edge is not ready, prints the reason and exits with 1.
+Container engines can run it inside the edge's container.`,
 		Example: `  grayfed healthcheck`,
 		Args:    noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := to.client(callTimeout)
-			if err != nil {
-				return err
-			}
-			defer client.Close()
-			if err := client.Ready(cmd.Context()); err != nil {
-				return to.advise(err)
-			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), "ready")
-			return err
-		},
 	}
-	to.register(command)
+	new(connection).attach(command, func(client *api.Client, _ []string) error {
+		err := client.Ready(command.Context())
+		if err == nil {
+			_, err = fmt.Fprintln(command.OutOrStdout(), "ready")
+		}
+		return err
+	})
 	return command
 }

@@ -1,5 +1,5 @@
-// Command grayfed is a gray-release federation in one program: the edge of a
-// zone, what registers instances with it, and what asks and steers it.
+// Command grayfed runs an edge, registers and drains instances, shows what an edge knows, and runs
+// failover drills.
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 // version is set when it is built: -ldflags '-X main.version=...'.
 var version = "unknown"
 
-// Exit codes. [registerCommand] returns its program's instead.
+// Exit codes. The command register returns its program's instead.
 const (
 	exitOK      = 0
 	exitFailure = 1
@@ -29,8 +29,7 @@ const (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	// The first signal ends everything in order; with the handler gone, the
-	// second kills at once.
+	// The first signal starts a graceful stop and removes the handler, so the second one kills.
 	context.AfterFunc(ctx, stop)
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }
@@ -41,7 +40,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	// What fails before a command begins is how it was called.
+	// Errors before a command begins are usage errors.
 	begun := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { begun = true }
 	err := root.ExecuteContext(ctx)
@@ -56,12 +55,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		}
 	}
 	if _, ok := errors.AsType[config.Problems](err); ok {
-		// Each begins with its place, which editors and terminals can open.
+		// No prefix: each line begins with a position that editors and terminals can open.
 		_, _ = fmt.Fprintln(stderr, err)
 		return code
 	}
 	_, _ = fmt.Fprintln(stderr, "grayfed: "+strings.TrimSpace(err.Error()))
-	if _, usage := errors.AsType[usageErr](err); usage || !begun {
+	if !begun {
 		return exitUsage
 	}
 	return code
@@ -70,16 +69,16 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "grayfed",
-		Short: "Gray releases over a federation of edges, one a zone",
-		Long: `Gray releases over a federation of edges, one a zone: a request tagged
-x-release-tag: NAME reaches a healthy instance of that release in whichever zone
-has one.
+		Short: "Gray releases across availability zones",
+		Long: `Gray releases across availability zones. One gateway, called an edge, runs in each zone.
+A request with the header x-release-tag: NAME reaches a healthy instance of that release
+in whichever zone has one.
 
 GRAYFED_EDGE, GRAYFED_TOKEN_FILE and GRAYFED_CA_FILE are the defaults of --edge,
 --token-file and --ca-file.
 
-Exit codes: 0 done, 1 failed, 2 called the wrong way, 3 a drill that could not be
-run to its end. register returns its program's.`,
+Exit codes: 0 success, 1 failure, 2 invalid flags or arguments, 3 a drill could not be
+completed. register exits with the code of its program.`,
 		Version:       version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -96,7 +95,7 @@ run to its end. register returns its program's.`,
 	return root
 }
 
-// knownCommand refuses what is no subcommand of a command that has some.
+// knownCommand rejects unknown subcommands, and suggests known ones.
 func knownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -121,16 +120,36 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// usageErr is a command called the wrong way.
-type usageErr struct{ error }
+// argumentCount accepts least to most arguments. Otherwise its error is usage.
+func argumentCount(least, most int, usage string) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		if len(args) < least || len(args) > most {
+			return errors.New(usage)
+		}
+		return nil
+	}
+}
 
-// Unwrap returns what was wrong.
-func (e usageErr) Unwrap() error { return e.error }
+// parsePairs parses the values of a repeatable flag, each a name, the separator and a value.
+func parsePairs(flag, separator string, values []string) (map[string]string, error) {
+	pairs := make(map[string]string)
+	for _, pair := range values {
+		name, value, ok := strings.Cut(pair, separator)
+		if !ok || name == "" {
+			return nil, usageError(fmt.Errorf("%s: found %q, allowed NAME%sVALUE", flag, pair, separator))
+		}
+		if _, twice := pairs[name]; twice {
+			return nil, usageError(fmt.Errorf("%s: found %q twice, allowed each name once", flag, name))
+		}
+		pairs[name] = value
+	}
+	return pairs, nil
+}
 
-func usageError(err error) error { return usageErr{err} }
+// usageError marks an error as caused by invalid flags or arguments.
+func usageError(err error) error { return exitError{exitUsage, err} }
 
-// exitError ends the program with a code of its own; err is what there is to
-// say, nil when all has been said.
+// exitError ends the program with a specific code. err is printed unless it is nil.
 type exitError struct {
 	code int
 	err  error

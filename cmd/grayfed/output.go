@@ -1,11 +1,12 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -21,13 +22,8 @@ const (
 	asYAML  format = "yaml"
 )
 
-// String, Set and Type make it a flag.
-func (f *format) String() string {
-	if *f == "" {
-		return string(asTable)
-	}
-	return string(*f)
-}
+// String implements the flag.
+func (f *format) String() string { return string(cmp.Or(*f, asTable)) }
 
 // Set implements the flag.
 func (f *format) Set(text string) error {
@@ -36,65 +32,51 @@ func (f *format) Set(text string) error {
 		*f = format(text)
 		return nil
 	}
-	return errors.New("want table, json or yaml")
+	return errors.New("allowed table, json or yaml")
 }
 
-// Type is how help names the value.
+// Type returns the placeholder for the value in help texts.
 func (f *format) Type() string { return "table|json|yaml" }
 
 func (f *format) register(command *cobra.Command) {
-	command.Flags().VarP(f, "output", "o", "how to print it")
-	complete(command, "output", cobra.FixedCompletions([]cobra.Completion{
-		string(asTable), string(asJSON), string(asYAML),
-	}, cobra.ShellCompDirectiveNoFileComp))
+	command.Flags().VarP(f, "output", "o", "output format")
+	completeWords(command, "output", string(asTable), string(asJSON), string(asYAML))
 }
 
-// write prints a value: as JSON, as YAML with the same keys in the same order,
-// or as people read it.
+// write prints a value as JSON, as YAML with the same keys in the same order, or by calling table.
 func (f *format) write(out io.Writer, value any, table func(io.Writer) error) error {
 	switch *f {
 	case asJSON:
-		text, err := marshal(value)
-		if err != nil {
-			return err
-		}
-		_, err = out.Write(text)
-		return err
+		encoder := json.NewEncoder(out)
+		encoder.SetEscapeHTML(false)
+		encoder.SetIndent("", "  ")
+		return encoder.Encode(value)
 	case asYAML:
-		text, err := marshal(value)
-		if err != nil {
-			return err
-		}
-		return writeYAML(out, text)
+		return writeYAML(out, value)
 	default:
 		return table(out)
 	}
 }
 
-func marshal(value any) ([]byte, error) {
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	encoder.SetIndent("", "  ")
-	if err := encoder.Encode(value); err != nil {
-		return nil, fmt.Errorf("print as JSON: %w", err)
-	}
-	return text.Bytes(), nil
+// print is like write, for a table that is already formatted.
+func (f *format) print(cmd *cobra.Command, value any, table string) error {
+	return f.write(cmd.OutOrStdout(), value, func(out io.Writer) error {
+		_, err := io.WriteString(out, table)
+		return err
+	})
 }
 
-// writeYAML rewrites JSON, which is YAML in flow style, in block style.
-func writeYAML(out io.Writer, text []byte) error {
+// writeYAML encodes a value as JSON, which is YAML in flow style, and prints that in block style.
+func writeYAML(out io.Writer, value any) error {
+	text, err := json.Marshal(value)
 	var node yaml.Node
-	if err := yaml.Unmarshal(text, &node); err != nil {
+	if err := cmp.Or(err, yaml.Unmarshal(text, &node)); err != nil {
 		return fmt.Errorf("print as YAML: %w", err)
 	}
 	blockStyle(&node)
 	encoder := yaml.NewEncoder(out)
 	encoder.SetIndent(2)
-	if err := encoder.Encode(&node); err != nil {
-		return fmt.Errorf("print as YAML: %w", err)
-	}
-	return encoder.Close()
+	return cmp.Or(encoder.Encode(&node), encoder.Close())
 }
 
 func blockStyle(node *yaml.Node) {
@@ -107,37 +89,36 @@ func blockStyle(node *yaml.Node) {
 	}
 }
 
-// writeTable prints columns under their heads, or what to say when there are
-// no rows.
-func writeTable(out io.Writer, head []string, rows [][]string, none string) error {
+// formatTable aligns rows below their headings. Without rows it returns the line ifEmpty.
+func formatTable(head []string, rows [][]string, ifEmpty string) string {
 	if len(rows) == 0 {
-		_, err := fmt.Fprintln(out, none)
-		return err
+		return ifEmpty + "\n"
 	}
-	columns := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
+	var text strings.Builder
+	columns := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, row := range append([][]string{head}, rows...) {
-		for i, cell := range row {
-			if cell == "" {
-				cell = "-"
-			}
-			if i < len(row)-1 {
-				cell += "\t"
-			}
-			if _, err := io.WriteString(columns, cell); err != nil {
-				return err
-			}
+		for i := range row {
+			row[i] = cmp.Or(row[i], "-")
 		}
-		if _, err := io.WriteString(columns, "\n"); err != nil {
-			return err
-		}
+		fmt.Fprintln(columns, strings.Join(row, "\t"))
 	}
-	return columns.Flush()
+	_ = columns.Flush() // a strings.Builder does not fail
+	return text.String()
 }
 
-// count is "1 route", "2 routes".
+// count returns "1 route" or "2 routes".
 func count(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// collect returns the result of f for each item.
+func collect[T, U any](items []T, f func(T) U) []U {
+	results := make([]U, len(items))
+	for i, item := range items {
+		results[i] = f(item)
+	}
+	return results
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -22,11 +24,10 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// leaveTimeout bounds taking the instance out when its program has ended. While etcd does not
-// answer, an edge needs 2 to 3 s to queue that.
+// leaveTimeout limits deregistration. Without etcd, an edge needs 2 to 3 s to queue it.
 const leaveTimeout = 5 * time.Second
 
-// registration is what the flags of register say.
+// registration holds the flags of register.
 type registration struct {
 	credentials
 	instance     federation.Instance
@@ -45,20 +46,20 @@ func newRegisterCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "register --service NAME --zone ZONE --port N [flags] -- PROGRAM [ARG...]",
 		Short: "Run a program and register it as an instance",
-		Long: `Runs PROGRAM and waits until it listens. Then registers it with the first edge that
-answers and sends its heartbeats. When that edge dies, another one gets them until a
-nearer one answers again.
+		Long: `Runs PROGRAM, waits until it is ready, registers it with the first edge that answers,
+and sends its heartbeats. If that edge dies, heartbeats go to another one until a nearer
+edge answers again.
 
-SIGINT and SIGTERM stop PROGRAM in order. Edges send it no new requests, the requests
-that it has may end, PROGRAM gets SIGTERM, and the instance is deregistered. A second
-signal kills PROGRAM. SIGHUP, SIGUSR1 and SIGUSR2 are passed on. PROGRAM reads nothing
-on its standard input.
+SIGINT and SIGTERM stop PROGRAM gracefully: edges stop sending it new requests, requests
+in flight finish, PROGRAM gets SIGTERM, and the instance is deregistered. A second
+signal kills PROGRAM. SIGHUP, SIGUSR1 and SIGUSR2 are forwarded. PROGRAM's standard input
+is empty.
 
-If PROGRAM crashes, the instance gets no more requests at once. It is removed when its
-ttl has passed, unless it registers again. Its zone counts it as lost capacity.
+If PROGRAM crashes, edges immediately stop sending it requests, and count it as lost
+capacity of its zone. The instance is removed after --ttl unless it registers again.
 
-The exit code is PROGRAM's: 128 and the signal's number when a signal ended it,
-127 when it was not found, 126 when it cannot be run.`,
+The exit code is PROGRAM's. It is 128 plus the signal's number if a signal ended PROGRAM,
+127 if it was not found, and 126 if it is not executable.`,
 		Example: `  grayfed register --service user-service --zone az1 --version v2-beta --port 8080 -- ./users --listen :8080
   grayfed register --service greeter --zone az1 --port 50051 --protocol h2c -- ./grpc-greeter
   grayfed register --service user-service --zone az1 --address 10.0.0.7:8080 --ready-path /healthz \
@@ -70,7 +71,7 @@ The exit code is PROGRAM's: 128 and the signal's number when a signal ended it,
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// When the reader of the log ends, PROGRAM goes on. It would inherit an ignored signal.
+			// Survive the reader of the log. With signal.Ignore, PROGRAM would ignore SIGPIPE too.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 			options, err := r.options(slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 			if err != nil {
@@ -103,45 +104,44 @@ The exit code is PROGRAM's: 128 and the signal's number when a signal ended it,
 func (r *registration) flags(command *cobra.Command) {
 	flags := command.Flags()
 	flags.SetInterspersed(false)
-	flags.StringVar(&r.instance.Service, "service", "", "service that it serves (required)")
+	flags.StringVar(&r.instance.Service, "service", "", "name of the service (required)")
 	flags.StringVar(&r.instance.ID, "id", "", "id of the instance (default: host name and port)")
-	flags.StringVar(&r.instance.Zone, "zone", "", "zone that it runs in (required)")
+	flags.StringVar(&r.instance.Zone, "zone", "", "availability zone of the instance (required)")
 	flags.StringVar(&r.instance.Region, "region", "", "region (default: that of the zone's edge)")
-	flags.StringVar(&r.instance.Cluster, "cluster", "", "cluster")
-	flags.StringVar(&r.instance.Version, "version", "", "version, which releases select")
-	flags.StringArrayVar(&r.tags, "tag", nil, "further label, NAME=VALUE (repeatable)")
+	flags.StringVar(&r.instance.Cluster, "cluster", "", "name of the instance's cluster")
+	flags.StringVar(&r.instance.Version, "version", "", "version of PROGRAM; releases select instances by version and tags")
+	flags.StringArrayVar(&r.tags, "tag", nil, "tag of the instance, NAME=VALUE (repeatable)")
 	flags.StringVar(&r.protocol, "protocol", "http1", "protocol of PROGRAM: http1, https (HTTP/1.1 over TLS), h2c (HTTP/2 without TLS, also gRPC) or h2 (HTTP/2 over TLS)")
 	flags.IntVar(&r.instance.Weight, "weight", federation.DefaultWeight, "share of requests relative to others, 0 to 1000")
-	flags.IntVar(&r.instance.Capacity, "capacity", 0, "requests that it can work on at once (default: not declared)")
+	flags.IntVar(&r.instance.Capacity, "capacity", 0, "concurrent requests that PROGRAM can handle (default: not declared)")
 	flags.StringVar(&r.instance.HealthPath, "health-path", "", "path for the edges' health checks (default: the service's, else /healthz; gRPC servers need none)")
-	flags.DurationVar(&r.ttl, "ttl", api.DefaultTTL, "how long it stays without a heartbeat, 1s to 24h")
+	flags.DurationVar(&r.ttl, "ttl", api.DefaultTTL, "how long the instance stays registered without a heartbeat, 1s to 24h")
 	flags.StringSliceVar(&r.edges, "edges", nil, "URLs of the edges' APIs, the nearest first (default: $"+edgeEnv+", else "+defaultEdge+")")
-	flags.StringVar(&r.instance.Address, "address", "", "IP address and port that edges reach it at")
-	flags.IntVar(&r.port, "port", 0, "port that PROGRAM listens on; the address is that of this host towards the first edge")
+	flags.StringVar(&r.instance.Address, "address", "", "IP address and port at which edges reach PROGRAM (instead of --port)")
+	flags.IntVar(&r.port, "port", 0, "port that PROGRAM listens on; the IP address is the one from which this host reaches the first edge")
 	flags.StringVar(&r.ready.path, "ready-path", "", "path that must answer 2xx before the instance is registered (default: register it as soon as it listens)")
 	flags.DurationVar(&r.ready.timeout, "ready-timeout", time.Minute, "how long PROGRAM may take until it is ready")
 	flags.DurationVar(&r.drainTimeout, "drain-timeout", 10*time.Second, "how long requests in progress may take before PROGRAM gets SIGTERM")
 	flags.DurationVar(&r.stopTimeout, "stop-timeout", 10*time.Second, "how long PROGRAM may take to end after SIGTERM before it is killed")
 	r.register(command)
-	complete(command, "protocol", cobra.FixedCompletions([]cobra.Completion{"http1", "https", "h2c", "h2"}, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(command, "protocol", "http1", "https", "h2c", "h2")
 	for _, flag := range []string{"service", "id", "zone", "region", "cluster", "version", "tag", "health-path", "edges", "address", "ready-path"} {
 		complete(command, flag, cobra.NoFileCompletions)
 	}
 }
 
-// options checks the flags as a whole.
-func (r *registration) options(log *slog.Logger) (registrar.Options, error) {
-	none := registrar.Options{}
+// options validates the flags and returns the registrar's options.
+func (r *registration) options(log *slog.Logger) (none registrar.Options, err error) {
 	if len(r.edges) == 0 {
 		r.edges = edgesFromEnv()
 	}
 	switch {
 	case r.instance.Service == "":
-		return none, usageError(errors.New("name the service that it serves: --service NAME"))
+		return none, usageError(errors.New("--service NAME is required"))
 	case r.instance.Zone == "":
-		return none, usageError(errors.New("name the zone that it runs in: --zone NAME"))
+		return none, usageError(errors.New("--zone NAME is required"))
 	case (r.instance.Address == "") == (r.port == 0):
-		return none, usageError(errors.New("say where it listens: --port N, or --address IP:PORT"))
+		return none, usageError(errors.New("exactly one of --port N and --address IP:PORT is required"))
 	}
 	if r.ready.path != "" && !strings.HasPrefix(r.ready.path, "/") {
 		return none, usageError(fmt.Errorf("--ready-path: found %q, allowed a path beginning with /", r.ready.path))
@@ -151,25 +151,20 @@ func (r *registration) options(log *slog.Logger) (registrar.Options, error) {
 		r.instance.Protocol = federation.HTTP1
 	}
 	if r.instance.Address == "" {
-		address, err := addressTowards(r.edges[0], r.port)
-		if err != nil {
+		if r.instance.Address, err = addressTowards(r.edges[0], r.port); err != nil {
 			return none, err
 		}
-		r.instance.Address = address
 	}
-	if r.instance.ID == "" {
-		r.instance.ID = defaultID(r.instance.Address)
-	}
-	if err := r.setTags(); err != nil {
-		return none, usageError(err)
+	r.instance.ID = cmp.Or(r.instance.ID, defaultID(r.instance.Address))
+	if r.instance.Tags, err = parsePairs("--tag", "=", r.tags); err != nil {
+		return none, err
 	}
 	r.instance.TTL = federation.Duration(r.ttl)
 	if err := r.instance.Validate(); err != nil {
 		return none, usageError(flagErrors(err))
 	}
 	r.ready.address, r.ready.protocol = r.instance.Address, r.instance.Protocol
-	r.fromEnv()
-	if err := r.check(); err != nil {
+	if err := r.resolve(); err != nil {
 		return none, err
 	}
 	i := &r.instance
@@ -183,44 +178,38 @@ func (r *registration) options(log *slog.Logger) (registrar.Options, error) {
 	}, nil
 }
 
-// run keeps the program registered until it ends or ctx does, and returns when
-// the program has ended and the instance is out. The error is about the
-// registration alone.
+// run keeps the program registered until it exits or ctx ends. It returns when the program has
+// exited and the edges are notified. The program's own failure is not an error.
 func (r *registration) run(ctx context.Context, p *child, keeper *registrar.Registrar, log *slog.Logger) error {
 	relaying, stopRelay := context.WithCancel(context.WithoutCancel(ctx))
-	relayed := make(chan struct{})
-	go func() {
-		defer close(relayed)
-		p.relay(relaying)
-	}()
-	defer func() { stopRelay(); <-relayed }()
+	var relay sync.WaitGroup
+	relay.Go(func() { p.relay(relaying) })
+	defer relay.Wait()
+	defer stopRelay()
 	defer p.stop(r.stopTimeout)
 
 	serving, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() {
-		<-p.exited
-		cancel()
-	}()
+	context.AfterFunc(p.running, cancel)
 	if err := r.ready.await(serving, p.name, log); err != nil {
 		if serving.Err() != nil {
-			return nil // it ended, or was told to, before it served
+			return nil // it exited or was stopped before it was ready
 		}
 		return err
 	}
 
-	// Not derived from ctx: the heartbeats go on while it drains.
-	beating, stop := context.WithCancel(context.WithoutCancel(ctx))
+	// Heartbeats continue during the drain, after ctx has ended.
+	heartbeats, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	kept := make(chan error, 1)
-	go func() { kept <- keeper.Run(beating) }()
+	go func() { kept <- keeper.Run(heartbeats) }()
 	select {
 	case err := <-kept:
 		return err
 	case <-serving.Done():
 	}
 	if ctx.Err() != nil {
-		r.drain(beating, p, keeper, log)
+		r.drain(heartbeats, p, keeper, log)
 		p.stop(r.stopTimeout)
 	}
 	stop()
@@ -231,50 +220,28 @@ func (r *registration) run(ctx context.Context, p *child, keeper *registrar.Regi
 		leave = keeper.Fail
 	}
 	if err := leave(leaving); err != nil {
-		log.Warn("edges were not told that the instance is gone; they remove it when its ttl has passed",
+		log.Warn("could not notify an edge that the program ended; the instance is removed after its ttl",
 			"instance", r.instance.Key, "ttl", r.ttl, "error", err)
 	}
 	return <-kept
 }
 
-// drain waits until the edges have nothing at the instance any more, the
-// program ends, or the time is up.
+// drain drains the instance and waits until it is idle, the program exits, or the timeout passes.
 func (r *registration) drain(ctx context.Context, p *child, keeper *registrar.Registrar, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, r.drainTimeout)
 	defer cancel()
-	go func() {
-		<-p.exited
-		cancel()
-	}()
-	log.Info("instance drains", "instance", r.instance.Key, "at_most", r.drainTimeout)
+	context.AfterFunc(p.running, cancel)
+	log.Info("draining the instance", "instance", r.instance.Key, "timeout", r.drainTimeout)
 	err := keeper.Drain(ctx)
 	if err == nil {
 		err = keeper.AwaitIdle(ctx)
 	}
 	if err != nil {
-		log.Warn("drain was cut short", "instance", r.instance.Key, "error", err)
+		log.Warn("drain did not complete", "instance", r.instance.Key, "error", err)
 	}
 }
 
-func (r *registration) setTags() error {
-	if len(r.tags) == 0 {
-		return nil
-	}
-	r.instance.Tags = make(map[string]string, len(r.tags))
-	for _, tag := range r.tags {
-		name, value, ok := strings.Cut(tag, "=")
-		if !ok {
-			return fmt.Errorf("--tag takes NAME=VALUE and got %q", tag)
-		}
-		if _, twice := r.instance.Tags[name]; twice {
-			return fmt.Errorf("--tag takes each name once and got %q twice", name)
-		}
-		r.instance.Tags[name] = value
-	}
-	return nil
-}
-
-// flagErrors names flags where a validation named fields.
+// flagErrors replaces the field names in a validation error with flag names.
 func flagErrors(err error) error {
 	fields, ok := errors.AsType[federation.FieldErrors](err)
 	if !ok {
@@ -297,7 +264,7 @@ func flagErrors(err error) error {
 	return flags
 }
 
-// addressTowards is the address of this host that packets to an edge carry.
+// addressTowards returns this host's source address for packets to an edge, with port.
 func addressTowards(edge string, port int) (string, error) {
 	u, err := url.Parse(edge)
 	if err != nil || u.Hostname() == "" {
@@ -312,14 +279,11 @@ func addressTowards(edge string, port int) (string, error) {
 		return "", fmt.Errorf("find this host's address towards %s: %w; name it with --address IP:PORT", edge, err)
 	}
 	defer func() { _ = conn.Close() }()
-	host, _, err := net.SplitHostPort(conn.LocalAddr().String())
-	if err != nil {
-		return "", fmt.Errorf("find this host's address towards %s: %w", edge, err)
-	}
+	host, _, _ := net.SplitHostPort(conn.LocalAddr().String()) // it is a UDP address
 	return net.JoinHostPort(host, strconv.Itoa(port)), nil
 }
 
-// defaultID is the host's name and the port, as far as ids allow.
+// defaultID returns "HOST-PORT". HOST is "instance" if the host name is not valid in an id.
 func defaultID(address string) string {
 	host, err := os.Hostname()
 	if err != nil || !federation.ValidName(host) {
@@ -327,7 +291,7 @@ func defaultID(address string) string {
 	}
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return host // Validate names the address
+		return host // Validate reports the invalid address
 	}
 	return host + "-" + port
 }

@@ -257,7 +257,7 @@ func TestRegisterWhenItsProgramDies(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	line := r.says("program ended, though nobody stopped it")
+	line := r.says("program ended unexpectedly")
 	if !strings.Contains(line, "signal=killed") || !strings.Contains(line, "ran=") {
 		t.Errorf("logged %s", line)
 	}

@@ -23,7 +23,7 @@ VS Code with the YAML extension, finds it by the first line of a file:
 		ValidArgs: []cobra.Completion{"edge", "documents"},
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 || schemas[args[0]] == nil {
-				return errors.New("say which schema: grayfed schema edge, or grayfed schema documents")
+				return errors.New("name a schema: grayfed schema edge, or grayfed schema documents")
 			}
 			return nil
 		},

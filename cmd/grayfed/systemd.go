@@ -11,16 +11,16 @@ import (
 	"github.com/grayfed/grayfed/edge"
 )
 
-// startReport is how often systemd is told that an edge is still starting.
+// startReport is how often systemd is notified that an edge is still starting.
 const startReport = 10 * time.Second
 
 // notifySystemd sends lines of the protocol of sd_notify(3). It does nothing when systemd has
 // not started this program as a unit of Type=notify.
 func notifySystemd(format string, values ...any) {
-	_, _ = daemon.SdNotify(false, fmt.Sprintf(format, values...)) // nobody else could be told
+	_, _ = daemon.SdNotify(false, fmt.Sprintf(format, values...)) // best effort
 }
 
-// reportPhase tells systemd what an edge is doing now.
+// reportPhase notifies systemd of the edge's new phase.
 func reportPhase(phase edge.Phase, atMost time.Duration) {
 	switch phase {
 	case edge.PhaseReady:

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -17,7 +16,7 @@ import (
 // shortHash is how much of a hash a table shows: enough to compare by eye.
 const shortHash = 12
 
-func federationTable(f *api.Federation, out io.Writer) error {
+func federationTable(f *api.Federation) string {
 	var rows [][]string
 	for _, e := range f.Edges {
 		id := e.ID
@@ -25,32 +24,30 @@ func federationTable(f *api.Federation, out io.Writer) error {
 			id += "*"
 		}
 		lag := ""
-		if e.Status == "alive" { // else it is what it was then
+		if e.Status == "alive" { // otherwise the value is outdated
 			lag = milliseconds(e.LagMS)
 		}
 		rows = append(rows, []string{
-			id, e.Zone, e.Region, e.Status, number(e.Revision), strconv.FormatUint(e.Clock, 10),
+			id, e.Zone, e.Region, e.Status, strconv.FormatInt(e.Revision, 10), strconv.FormatUint(e.Clock, 10),
 			short(e.Digest), short(e.Config), lag,
 		})
 	}
 	head := []string{"EDGE", "ZONE", "REGION", "STATUS", "REVISION", "CLOCK", "DIGEST", "CONFIG", "LAG"}
-	if err := writeTable(out, head, rows, "no edge is known"); err != nil {
-		return err
-	}
 	lines := []string{
-		fmt.Sprintf("\n* answered; it knows %s, %d unhealthy, and owns %d", count(f.Instances, "instance"), f.Unhealthy, f.Registry.Owned),
+		formatTable(head, rows, "no edge is known"),
+		fmt.Sprintf("* this edge knows %s, %d unhealthy, and owns %d", count(f.Instances, "instance"), f.Unhealthy, f.Registry.Owned),
 	}
 	if f.Registry.Orphans > 0 {
-		lines = append(lines, count(f.Registry.Orphans, "instance")+" without a living owner")
+		lines = append(lines, count(f.Registry.Orphans, "orphaned instance")+", owned by no live edge")
 	}
 	if f.Registry.Stale > 0 {
-		lines = append(lines, count(f.Registry.Stale, "instance")+" kept although no heartbeat is accepted")
+		lines = append(lines, count(f.Registry.Stale, "stale instance")+", kept although no heartbeat is accepted")
 	}
 	switch r := f.Registry; {
 	case r.FromCache:
-		lines = append(lines, "its view is that of an earlier run: etcd has not answered since it started")
+		lines = append(lines, "its view is cached from an earlier run: etcd has not answered since it started")
 	case !r.StaleSince.IsZero():
-		lines = append(lines, "its view is stale: etcd confirmed it last "+milliseconds(r.LagMS)+" ago")
+		lines = append(lines, "its view is stale: etcd last confirmed it "+milliseconds(r.LagMS)+" ago")
 	}
 	if f.Registry.Error != "" {
 		lines = append(lines, "etcd: "+f.Registry.Error)
@@ -68,11 +65,10 @@ func federationTable(f *api.Federation, out io.Writer) error {
 	for _, warning := range f.Documents.Warnings {
 		lines = append(lines, "warning: "+warning)
 	}
-	_, err := fmt.Fprintln(out, strings.Join(lines, "\n"))
-	return err
+	return strings.Join(lines, "\n") + "\n"
 }
 
-func servicesTable(list *api.Services, out io.Writer) error {
+func servicesTable(list *api.Services) string {
 	var rows [][]string
 	for _, s := range list.Services {
 		rows = append(rows, []string{
@@ -81,24 +77,20 @@ func servicesTable(list *api.Services, out io.Writer) error {
 		})
 	}
 	head := []string{"SERVICE", "INSTANCES", "USABLE", "UNHEALTHY", "DRAINING", "VERSIONS", "ZONES", "BASELINE", "RELEASES"}
-	if err := writeTable(out, head, rows, "no service has an instance or a document"); err != nil {
-		return err
-	}
-	return writeAge(out, list.StaleSince)
+	return formatTable(head, rows, "no service has an instance or a document") + staleNote(list.StaleSince)
 }
 
-// writeAge says how old a list is, if etcd does not confirm it.
-func writeAge(out io.Writer, staleSince time.Time) error {
-	if staleSince.IsZero() {
-		return nil
+// staleNote returns a note on the age of a list, or "" if etcd confirms the list.
+func staleNote(since time.Time) string {
+	if since.IsZero() {
+		return ""
 	}
-	_, err := fmt.Fprintf(out, "\netcd does not answer this edge: this is what it knew %s ago\n", time.Since(staleSince).Round(time.Second))
-	return err
+	return fmt.Sprintf("\netcd does not answer this edge: this is what it knew %s ago\n", time.Since(since).Round(time.Second))
 }
 
-func instancesTable(list *api.Instances, out io.Writer) error {
+func instancesTable(list *api.Instances) string {
 	var rows [][]string
-	reasons := false // a column for them only where there is one
+	reasons := false // the column is omitted if it is empty
 	for _, i := range list.Instances {
 		health := i.Health.Status
 		if health == "recovering" {
@@ -121,10 +113,7 @@ func instancesTable(list *api.Instances, out io.Writer) error {
 	if list.Service != "" {
 		none = "no instance of " + list.Service + " is registered"
 	}
-	if err := writeTable(out, head, rows, none); err != nil {
-		return err
-	}
-	return writeAge(out, list.StaleSince)
+	return formatTable(head, rows, none) + staleNote(list.StaleSince)
 }
 
 // weight also shows the registered weight if an operator has set another.
@@ -145,7 +134,7 @@ func reason(h *api.Health) string {
 			text = "after " + text
 		}
 		if h.Source != "own" && h.Observer != "" {
-			text += " (says " + h.Observer + ")"
+			text += " (reported by " + h.Observer + ")"
 		}
 		parts = append(parts, text)
 	}
@@ -159,29 +148,27 @@ func reason(h *api.Health) string {
 	return strings.Join(parts, "; ")
 }
 
-// state is what becomes of requests to an instance.
+// state returns whether an instance gets requests, followed by its flags.
 func state(i *api.Instance) string {
-	var words []string
+	text := "not usable"
 	switch {
 	case i.Draining:
-		words = append(words, "draining")
+		text = "draining"
 	case i.Failed:
-		words = append(words, "failed")
+		text = "failed"
 	case i.Usable:
-		words = append(words, "usable")
-	default:
-		words = append(words, "not usable")
+		text = "usable"
 	}
 	if i.Orphaned {
-		words = append(words, "orphaned")
+		text += ", orphaned"
 	}
 	if i.Stale {
-		words = append(words, "stale")
+		text += ", stale"
 	}
-	return strings.Join(words, ", ")
+	return text
 }
 
-func eventsTable(list *api.Events, out io.Writer) error {
+func eventsTable(list *api.Events) string {
 	var rows [][]string
 	for _, e := range list.Events {
 		about := cmp.Or(e.Edge, e.Zone)
@@ -200,10 +187,10 @@ func eventsTable(list *api.Events, out io.Writer) error {
 		}
 		rows = append(rows, []string{e.Time.UTC().Format(time.RFC3339), string(e.Type), about, strings.Join(facts, ", ")})
 	}
-	return writeTable(out, []string{"TIME", "EVENT", "OBJECT", "DETAIL"}, rows, "nothing has happened since the edge started")
+	return formatTable([]string{"TIME", "EVENT", "OBJECT", "DETAIL"}, rows, "no events since the edge started")
 }
 
-func releasesTable(list *api.Releases, out io.Writer) error {
+func releasesTable(list *api.Releases) string {
 	var rows [][]string
 	for _, r := range list.Releases {
 		paused := "no"
@@ -219,34 +206,28 @@ func releasesTable(list *api.Releases, out io.Writer) error {
 		}
 	}
 	head := []string{"RELEASE", "FALLBACK", "PAUSED", "SERVICE", "SELECTOR", "USABLE", "ZONES"}
-	return writeTable(out, head, rows, "no release is declared")
+	return formatTable(head, rows, "no release is declared")
 }
 
-func routesTable(list *api.Routes, out io.Writer) error {
+func routesTable(list *api.Routes) string {
 	var rows [][]string
 	for _, r := range list.Routes {
 		limit := ""
 		if r.RateLimit != nil {
 			limit = fmt.Sprintf("%d/min, burst %d", r.RateLimit.RPM, r.RateLimit.Burst)
 		}
-		methods := strings.Join(r.Methods, ",")
-		if methods == "" {
-			methods = "any"
-		}
+		methods := cmp.Or(strings.Join(r.Methods, ","), "any")
 		rows = append(rows, []string{
 			r.ID, strconv.Itoa(r.Priority), r.Host, r.Path, methods, matches(r.Headers, r.Query), r.Service, r.Tags, limit,
 		})
 	}
 	head := []string{"ROUTE", "PRIORITY", "HOST", "PATH", "METHODS", "MATCHES", "SERVICE", "TAGS", "RATE LIMIT"}
-	return writeTable(out, head, rows, "no route is declared")
+	return formatTable(head, rows, "no route is declared")
 }
 
-// matches is how conditions on headers and query read in a table.
+// matches formats a route's conditions on headers and query parameters.
 func matches(headers, query []api.Match) string {
-	var words []string
-	for _, m := range headers {
-		words = append(words, match(m))
-	}
+	words := collect(headers, match)
 	for _, m := range query {
 		words = append(words, "?"+match(m))
 	}
@@ -272,7 +253,7 @@ func baseline(s *api.Service) string {
 	return selects(s.Baseline, *s.BaselineInstances)
 }
 
-// selects is a selector, with a note if it matches no instance: its version may be mistyped.
+// selects formats a selector, with a note if it matches no instance: its version may be mistyped.
 func selects(s *federation.Selector, instances int) string {
 	text := s.String()
 	if instances == 0 {
@@ -281,20 +262,14 @@ func selects(s *federation.Selector, instances int) string {
 	return text
 }
 
-// counts is "az1:2 az2:1".
+// counts formats a map as "az1:2 az2:1".
 func counts(of map[string]int) string {
 	words := make([]string, 0, len(of))
 	for _, name := range slices.Sorted(maps.Keys(of)) {
-		label := name
-		if label == "" {
-			label = "none"
-		}
-		words = append(words, label+":"+strconv.Itoa(of[name]))
+		words = append(words, cmp.Or(name, "none")+":"+strconv.Itoa(of[name]))
 	}
 	return strings.Join(words, " ")
 }
-
-func number(n int64) string { return strconv.FormatInt(n, 10) }
 
 func short(hash string) string { return hash[:min(len(hash), shortHash)] }
 

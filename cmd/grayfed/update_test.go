@@ -12,8 +12,8 @@ func TestUpdates(t *testing.T) {
 		says    string
 		updates []string
 	}{
-		{"drain user-service/az1-v1 user-service/az2-v1", "user-service/az1-v1 drains\nuser-service/az2-v1 drains\n", []string{"drain user-service/az1-v1", "drain user-service/az2-v1"}},
-		{"undrain user-service/az1-v2-beta", "user-service/az1-v2-beta no longer drains\n", []string{"undrain user-service/az1-v2-beta"}},
+		{"drain user-service/az1-v1 user-service/az2-v1", "user-service/az1-v1 is draining\nuser-service/az2-v1 is draining\n", []string{"drain user-service/az1-v1", "drain user-service/az2-v1"}},
+		{"undrain user-service/az1-v2-beta", "user-service/az1-v2-beta is no longer draining\n", []string{"undrain user-service/az1-v2-beta"}},
 		{"weight user-service/az1-v1 10", "user-service/az1-v1 has weight 10\n", []string{"set weight 10 user-service/az1-v1"}},
 		{"weight user-service/az1-v1 user-service/az2-v1 0",
 			"user-service/az1-v1 has weight 0: it gets no new requests\nuser-service/az2-v1 has weight 0: it gets no new requests\n",
@@ -45,7 +45,7 @@ func TestDrainOutput(t *testing.T) {
 
 	// One that is not there does not keep the others from draining.
 	got := grayfed(t, "drain", "user-service/none", "user-service/az2-v1", "--edge", edge.URL)
-	if got.code != 1 || got.stdout != "user-service/az2-v1 drains\n" ||
+	if got.code != 1 || got.stdout != "user-service/az2-v1 is draining\n" ||
 		!strings.Contains(got.stderr, "user-service/none is not registered") || strings.Count(got.stderr, "\n") != 1 {
 		t.Errorf("%+v", got)
 	}

@@ -3,7 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
+	"math"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,23 +16,18 @@ func newValidateCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "validate PATH...",
 		Short: "Check settings and documents without an edge",
-		Long: `Checks files, and the *.yaml, *.yml and *.json files of folders, as an edge would:
-edge.yaml by itself, all documents as one set. With edge.yaml alone, the documents
-that it names are checked too, if they are on this machine. Prints every problem with
-its file, line, column and field, what was found and what is allowed, and warns of
-what is legal but probably not meant, and of variables and files in edge.yaml that are
-missing here, since they may be there where the edge runs. Shows what becomes of a sample path on each
-route that rewrites paths. Exit code 1 when there are problems.`,
+		Long: `Checks files as an edge would: each edge.yaml by itself, and all documents as one set.
+PATH is a file, a folder with *.yaml, *.yml and *.json files, or - for standard input.
+Given only edge.yaml, it also checks the documents named there, if they exist locally.
+
+Prints each problem with file, line, column and field, and exits with 1 if there are any.
+Likely mistakes are warnings. So are missing variables and files in edge.yaml, which may
+exist where the edge runs. For each route that rewrites paths, it shows an example.`,
 		Example: `  grayfed validate /etc/grayfed/edge.yaml
   grayfed validate edge.yaml documents/
   helm template my-routes | grayfed validate -
   grayfed validate -o json documents/ | jq .problems`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return errors.New("name files or folders: grayfed validate edge.yaml documents/")
-			}
-			return nil
-		},
+		Args: argumentCount(1, math.MaxInt, "name files or folders: grayfed validate edge.yaml documents/"),
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			for n := range paths {
 				if paths[n] == "-" {
@@ -44,7 +40,7 @@ route that rewrites paths. Exit code 1 when there are problems.`,
 				return err
 			}
 			v := newValidation(report, problems)
-			if err := as.write(cmd.OutOrStdout(), v, v.print); err != nil {
+			if err := as.print(cmd, v, v.text()); err != nil {
 				return err
 			}
 			if len(problems) > 0 {
@@ -62,32 +58,22 @@ type validation struct {
 	Valid bool     `json:"valid"`
 	Files []string `json:"files"`
 	Edges []string `json:"edges"` // the files that are settings
-	// What the documents hold; 0 when they are not valid.
+	// Numbers of documents by kind; 0 if the documents are invalid.
 	Routes   int    `json:"routes"`
 	Services int    `json:"services"`
 	Releases int    `json:"releases"`
 	Hash     string `json:"hash,omitempty"` // as edges show it
 	// Rewrites are the routes that rewrite paths, each with a sample.
-	Rewrites []rewritten `json:"rewrites"`
-	Problems []finding   `json:"problems"`
-	Warnings []finding   `json:"warnings"`
+	Rewrites []rewritten      `json:"rewrites"`
+	Problems []config.Problem `json:"problems"`
+	Warnings []config.Problem `json:"warnings"`
 }
 
-// rewritten is a path that a route matches and what its upstream sees.
+// rewritten is a sample path of a route, before and after rewriting.
 type rewritten struct {
 	Route    string `json:"route"`
 	Path     string `json:"path"`
 	Upstream string `json:"upstream_path"`
-}
-
-// finding is a config.Problem.
-type finding struct {
-	File    string `json:"file"`
-	Line    int    `json:"line,omitempty"`
-	Column  int    `json:"column,omitempty"`
-	Field   string `json:"field,omitempty"`
-	Found   string `json:"found"`
-	Allowed string `json:"allowed"`
 }
 
 func newValidation(report *config.Report, problems config.Problems) *validation {
@@ -96,7 +82,7 @@ func newValidation(report *config.Report, problems config.Problems) *validation 
 		Files:    append([]string{}, report.Files...),
 		Edges:    append([]string{}, report.Bootstraps...),
 		Rewrites: []rewritten{},
-		Problems: findings(problems), Warnings: findings(report.Warnings),
+		Problems: append([]config.Problem{}, problems...), Warnings: append([]config.Problem{}, report.Warnings...),
 	}
 	if d := report.Documents; d != nil {
 		v.Routes, v.Services, v.Releases = len(d.Routes), len(d.Services), len(d.Releases)
@@ -110,33 +96,18 @@ func newValidation(report *config.Report, problems config.Problems) *validation 
 	return v
 }
 
-func findings(problems []config.Problem) []finding {
-	list := make([]finding, len(problems))
-	for i, p := range problems {
-		list[i] = finding(p)
-	}
-	return list
-}
-
-func (v *validation) print(out io.Writer) error {
-	for _, p := range v.Problems {
-		if _, err := fmt.Fprintln(out, config.Problem(p)); err != nil {
-			return err
-		}
-	}
-	for _, w := range v.Warnings {
-		if _, err := fmt.Fprintln(out, "warning:", config.Problem(w)); err != nil {
-			return err
-		}
-	}
-	for _, r := range v.Rewrites {
-		if _, err := fmt.Fprintf(out, "route %s: %s is %s upstream\n", r.Route, r.Path, r.Upstream); err != nil {
-			return err
-		}
-	}
+func (v *validation) text() string {
+	var text strings.Builder
 	wrong := make(map[string]bool)
 	for _, p := range v.Problems {
+		fmt.Fprintln(&text, p)
 		wrong[p.File] = true
+	}
+	for _, w := range v.Warnings {
+		fmt.Fprintln(&text, "warning:", w)
+	}
+	for _, r := range v.Rewrites {
+		fmt.Fprintf(&text, "route %s: %s is rewritten to %s\n", r.Route, r.Path, r.Upstream)
 	}
 	summary := count(len(v.Problems), "problem") + " in " + count(len(wrong), "file")
 	if v.Valid {
@@ -144,6 +115,5 @@ func (v *validation) print(out io.Writer) error {
 			count(len(v.Edges), "edge"), count(v.Routes, "route"), count(v.Services, "service"),
 			count(v.Releases, "release"), count(len(v.Warnings), "warning"))
 	}
-	_, err := fmt.Fprintln(out, summary)
-	return err
+	return text.String() + summary + "\n"
 }

@@ -127,7 +127,7 @@ func TestValidateShowsUpstreamPaths(t *testing.T) {
 	got := grayfed(t, "validate", dir)
 	want := "warning: " + filepath.Join(dir, "routes.yaml") + `:2:74: [1].rewrite: found a rewrite that takes "/api" off, ` +
 		`which the health_path of service "users" carries ("/api/health"): /api/users/1 becomes /users/1, allowed paths as the service serves them
-route users: /api/users/1 is /users/1 upstream
+route users: /api/users/1 is rewritten to /users/1
 1 file valid: 0 edges, 2 routes, 1 service, 0 releases; 1 warning
 `
 	if got.code != 0 || got.stderr != "" || got.stdout != want {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"runtime"
 
 	"github.com/spf13/cobra"
@@ -12,7 +11,7 @@ func newVersionCommand() *cobra.Command {
 	var as format
 	command := &cobra.Command{
 		Use:     "version",
-		Short:   "Say which version this is",
+		Short:   "Print the version",
 		Example: "  grayfed version\n  grayfed version -o json",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -21,10 +20,7 @@ func newVersionCommand() *cobra.Command {
 				Go       string `json:"go"`
 				Platform string `json:"platform"`
 			}{version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
-			return as.write(cmd.OutOrStdout(), about, func(out io.Writer) error {
-				_, err := fmt.Fprintf(out, "grayfed %s (%s, %s)\n", about.Version, about.Go, about.Platform)
-				return err
-			})
+			return as.print(cmd, about, fmt.Sprintf("grayfed %s (%s, %s)\n", about.Version, about.Go, about.Platform))
 		},
 	}
 	as.register(command)

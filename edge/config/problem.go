@@ -17,15 +17,15 @@ import (
 
 // Problem is one thing that is wrong with one field of a file.
 type Problem struct {
-	File   string
-	Line   int // from 1; 0: the file as a whole
-	Column int // from 1, in characters; 0: the line as a whole
+	File   string `json:"file"`
+	Line   int    `json:"line,omitempty"`   // from 1; 0: the file as a whole
+	Column int    `json:"column,omitempty"` // from 1, in characters; 0: the line as a whole
 	// Field is the path to it from the top of its YAML document:
 	// "spec.rate_limit.rpm", "[2].methods[0]" in a bare list of routes; empty
 	// for the document as a whole.
-	Field   string
-	Found   string
-	Allowed string
+	Field   string `json:"field,omitempty"`
+	Found   string `json:"found"`
+	Allowed string `json:"allowed"`
 }
 
 // String is one line: "routes.yaml:4:12: [0].priority: found "high", allowed
