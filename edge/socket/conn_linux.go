@@ -30,11 +30,8 @@ var _ net.Conn = (*Conn)(nil)
 // Wrap returns conn as a [Conn], or conn itself when it is no TCP connection.
 func Wrap(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
-	if !ok {
-		return conn
-	}
-	raw := Raw(tcp)
-	if raw == nil {
+	raw := Raw(conn)
+	if !ok || raw == nil {
 		return conn
 	}
 	c := &Conn{TCPConn: tcp, raw: raw}

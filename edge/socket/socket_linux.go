@@ -14,20 +14,13 @@ import (
 // Raw returns direct access to the socket of a plain TCP or Unix connection, and
 // nil for any other conn: a wrapper may have buffered bytes.
 func Raw(conn net.Conn) syscall.RawConn {
-	var raw syscall.RawConn
-	var err error
-	switch conn := conn.(type) {
-	case *net.TCPConn:
-		raw, err = conn.SyscallConn()
-	case *net.UnixConn:
-		raw, err = conn.SyscallConn()
-	default:
-		return nil
+	switch conn.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		if raw, err := conn.(syscall.Conn).SyscallConn(); err == nil {
+			return raw
+		}
 	}
-	if err != nil {
-		return nil
-	}
-	return raw
+	return nil
 }
 
 // Recv reads from a non-blocking socket.
@@ -74,30 +67,21 @@ const maxUnsent = 128 << 10
 // LimitUnsent makes writes to a connection wait while 128 KiB are not sent yet,
 // because the peer reads slowly. It also works for TLS connections.
 func LimitUnsent(conn net.Conn) {
-	if raw := rawBelowTLS(conn); raw != nil {
-		// It fails on a closed connection, and on one that is not TCP.
-		_ = raw.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
-		})
-	}
+	_ = control(conn, func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
+	})
 }
 
 // Unacknowledged returns how many written bytes the peer's system has not
 // acknowledged. It also works for TLS connections.
 func Unacknowledged(conn net.Conn) (n int) {
-	if raw := rawBelowTLS(conn); raw != nil {
-		// It fails on a closed connection, for which 0 is right.
-		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
-	}
+	_ = control(conn, func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 	return n
 }
 
 // Unread returns how many received bytes have not been read from a connection without TLS.
 func Unread(conn net.Conn) (n int) {
-	if raw := rawBelowTLS(conn); raw != nil {
-		// It fails on a closed connection, for which 0 is right.
-		_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
-	}
+	_ = control(conn, func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCINQ) })
 	return n
 }
 
@@ -105,13 +89,11 @@ func Unread(conn net.Conn) (n int) {
 // although it was sent again. A peer that only does not read is reachable. It also works
 // for TLS connections.
 func Unreachable(conn net.Conn) (lost bool) {
-	if raw := rawBelowTLS(conn); raw != nil {
-		_ = raw.Control(func(fd uintptr) {
-			// It fails on a closed connection, and on one that is not TCP.
-			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-			lost = err == nil && info.Retransmits > 1
-		})
-	}
+	_ = control(conn, func(fd uintptr) {
+		// It fails on a closed connection, and on one that is not TCP.
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		lost = err == nil && info.Retransmits > 1
+	})
 	return lost
 }
 
@@ -119,43 +101,36 @@ func Unreachable(conn net.Conn) (lost bool) {
 // although all that it has sent was read, and answered if it was to be. It also works for TLS
 // connections.
 func Stalled(conn net.Conn, patience time.Duration) (stalled bool) {
-	if raw := rawBelowTLS(conn); raw != nil {
-		_ = raw.Control(func(fd uintptr) {
-			info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-			if err != nil { // the connection is closed, or is not TCP
-				return
-			}
-			unread, err := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
-			quiet := time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
-			stalled = info.Bytes_received == 0 || err == nil && unread == 0 && quiet >= patience
-		})
-	}
+	_ = control(conn, func(fd uintptr) {
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err != nil { // the connection is closed, or is not TCP
+			return
+		}
+		unread, err := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
+		quiet := time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
+		stalled = info.Bytes_received == 0 || err == nil && unread == 0 && quiet >= patience
+	})
 	return stalled
 }
 
-// rawBelowTLS returns direct access to the socket of a connection, with or without
-// TLS. It returns nil if there is none.
-func rawBelowTLS(conn net.Conn) syscall.RawConn {
+// control calls f with the socket of a connection, with or without TLS. It does nothing if
+// conn has no socket, and fails only if conn is closed.
+func control(conn net.Conn, f func(fd uintptr)) error {
 	sc, ok := belowTLS(conn).(syscall.Conn)
 	if !ok {
 		return nil
 	}
 	raw, err := sc.SyscallConn()
 	if err != nil {
-		return nil
+		return err
 	}
-	return raw
+	return raw.Control(f)
 }
 
 // PeerGone reports whether the peer has closed its side or reset the connection,
 // even if there are unread bytes. It also works for TLS connections.
-func PeerGone(conn net.Conn) bool {
-	raw := rawBelowTLS(conn)
-	if raw == nil {
-		return false
-	}
-	gone := false
-	err := raw.Control(func(fd uintptr) {
+func PeerGone(conn net.Conn) (gone bool) {
+	err := control(conn, func(fd uintptr) {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 		n, err := unix.Poll(poll, 0)
 		gone = err == nil && n > 0 && poll[0].Revents&(unix.POLLRDHUP|unix.POLLHUP|unix.POLLERR) != 0
