@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -29,21 +28,21 @@ func (l *Listener) plain() bool {
 
 // greet does what comes before the codec. It returns the connection to serve
 // and its codec, nil when the connection is not to be served.
-func (l *Listener) greet(conn net.Conn, info *exchange.Conn) (net.Conn, Codec) {
+func (l *Listener) greet(conn *net.TCPConn, info *exchange.Conn) (net.Conn, Codec) {
 	l.begin(conn)
 	defer l.finish(conn)
 	if len(l.opts.ProxyFrom) > 0 {
 		if err := l.readProxy(conn, info); err != nil {
-			l.failures.count(stageProxy, err)
+			l.countFailure(stageProxy, err)
 			return nil, nil
 		}
 	}
-	ready, codec := conn, l.opts.HTTP1
+	ready, codec := net.Conn(conn), l.opts.HTTP1
 	switch {
 	case l.opts.TLS != nil:
 		secure := tls.Server(socket.Wrap(conn), l.opts.TLS)
 		if err := secure.Handshake(); err != nil {
-			l.failures.count(stageTLS, err)
+			l.countFailure(stageTLS, err)
 			if first, ok := errors.AsType[tls.RecordHeaderError](err); ok && beginsHTTP1(first.RecordHeader) {
 				_, _ = io.WriteString(conn, cleartextRefused) // who does not read it sees the end
 			}
@@ -57,7 +56,7 @@ func (l *Listener) greet(conn net.Conn, info *exchange.Conn) (net.Conn, Codec) {
 	case l.opts.HTTP2 != nil:
 		begins, err := beginsHTTP2(conn)
 		if err != nil {
-			l.failures.count(stagePreface, err)
+			l.countFailure(stagePreface, err)
 			return nil, nil
 		}
 		if begins {
@@ -97,7 +96,7 @@ func (l *Listener) finish(conn net.Conn) {
 
 // beginsHTTP2 reports whether the client speaks HTTP/2, and reads nothing. A
 // client that says nothing, or has said too little, is waited for.
-func beginsHTTP2(conn net.Conn) (bool, error) {
+func beginsHTTP2(conn *net.TCPConn) (bool, error) {
 	var seen [len(preface)]byte
 	n, err := peek(conn, seen[:], func(seen []byte) bool { return string(seen) != preface[:len(seen)] })
 	return string(seen[:n]) == preface, err
@@ -106,12 +105,8 @@ func beginsHTTP2(conn net.Conn) (bool, error) {
 // peek waits until p is full or what has arrived is enough. It leaves
 // everything unread: whoever serves the connection finds it as it came, and
 // may use the socket itself.
-func peek(conn net.Conn, p []byte, enough func(seen []byte) bool) (n int, err error) {
-	socket, ok := conn.(syscall.Conn)
-	if !ok {
-		return 0, errNoSocket
-	}
-	raw, err := socket.SyscallConn()
+func peek(conn *net.TCPConn, p []byte, enough func(seen []byte) bool) (n int, err error) {
+	raw, err := conn.SyscallConn()
 	if err != nil {
 		return 0, err
 	}
@@ -130,8 +125,6 @@ func peek(conn net.Conn, p []byte, enough func(seen []byte) bool) (n int, err er
 	return n, errors.Join(err, failure)
 }
 
-var errNoSocket = errors.New("connection is not a socket")
-
 func sysPeek(fd uintptr, p []byte) (int, error) {
 	for {
 		n, _, err := syscall.Recvfrom(int(fd), p, syscall.MSG_PEEK)
@@ -139,14 +132,4 @@ func sysPeek(fd uintptr, p []byte) (int, error) {
 			return n, err
 		}
 	}
-}
-
-// timedOut reports whether the client took too long.
-func timedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
-
-// goneAway reports whether the client ended the connection, or the listener
-// did because it closed.
-func goneAway(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
-		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -6,6 +6,7 @@
 package listen
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -54,9 +55,6 @@ type Options struct {
 	MaxConnections int
 	// Gate is asked about each connection within MaxConnections; nil: all are served.
 	Gate Gate
-	// KeepAlive is the TCP keep-alive period, so that a client that vanished
-	// without a word frees its connection; 0 means 30 s.
-	KeepAlive time.Duration
 	// HTTP1 takes the connections that speak HTTP/1. Required.
 	HTTP1 Codec
 	// HTTP2 takes those that speak HTTP/2, agreed on by ALPN or, on cleartext,
@@ -83,13 +81,13 @@ type Options struct {
 
 func (o *Options) validate() error {
 	if o.HTTP1 == nil || o.Log == nil || o.Address == "" {
-		return errors.New("a listener needs an address, a codec and a log")
+		return errors.New("listen: Options.Address, HTTP1 and Log are required")
 	}
 	if o.MaxConnections < 1 {
-		return fmt.Errorf("listener's connection limit is %d, allowed from 1", o.MaxConnections)
+		return fmt.Errorf("listen: Options.MaxConnections is %d, allowed 1 or more", o.MaxConnections)
 	}
 	if o.HTTP2 == nil && o.TLS != nil && slices.Contains(o.TLS.NextProtos, protocolHTTP2) {
-		return errors.New("a listener that offers h2 needs a codec for it")
+		return errors.New("listen: Options.TLS offers h2, so HTTP2 is required")
 	}
 	return nil
 }
@@ -98,7 +96,7 @@ func (o *Options) validate() error {
 type Listener struct {
 	opts     Options
 	socket   *net.TCPListener
-	failures failures
+	failures *prometheus.CounterVec
 
 	ids      uint64 // of Run
 	open     atomic.Int64
@@ -125,18 +123,15 @@ func Open(ctx context.Context, opts Options) (*Listener, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
 	}
-	if opts.KeepAlive == 0 {
-		opts.KeepAlive = 30 * time.Second
+	opts.HeadTimeout = cmp.Or(opts.HeadTimeout, 10*time.Second)
+	l := &Listener{opts: opts, failures: newFailureCounter(opts.Name), greeting: make(map[net.Conn]struct{})}
+	if opts.Registerer != nil {
+		if err := opts.Registerer.Register(l.failures); err != nil {
+			return nil, fmt.Errorf("register metrics of listener %s: %w", opts.Name, err)
+		}
 	}
-	if opts.HeadTimeout == 0 {
-		opts.HeadTimeout = 10 * time.Second
-	}
-	l := &Listener{opts: opts, greeting: make(map[net.Conn]struct{})}
-	if err := l.failures.register(opts.Registerer, opts.Name); err != nil {
-		return nil, fmt.Errorf("register metrics of listener %s: %w", opts.Name, err)
-	}
-	config := net.ListenConfig{KeepAlive: opts.KeepAlive}
-	config.SetMultipathTCP(false) // Go's default, which has no filters: see Close
+	config := net.ListenConfig{KeepAlive: 30 * time.Second} // frees the connections of clients that have vanished
+	config.SetMultipathTCP(false)                           // Go's default, which has no filters: see Close
 	opened, err := config.Listen(ctx, "tcp", opts.Address)
 	if err != nil {
 		return nil, fmt.Errorf("open data listener: %w", err)
@@ -200,7 +195,7 @@ func (l *Listener) Run() error {
 	defer l.serving.Wait()
 	pause := pause{}
 	for {
-		conn, err := l.socket.Accept()
+		conn, err := l.socket.AcceptTCP()
 		switch {
 		case err == nil:
 			pause.reset()
@@ -210,7 +205,7 @@ func (l *Listener) Run() error {
 		case temporary(err):
 			l.failed.Add(1)
 			wait := pause.next()
-			l.opts.Log.Warn("cannot accept connections", "error", err, "pause", wait)
+			l.opts.Log.Warn("cannot accept connections, retrying", "error", err, "backoff", wait)
 			time.Sleep(wait) // the descriptors that are missing come back as connections end
 		default:
 			return fmt.Errorf("accept connections on %s: %w", l.socket.Addr(), err)
@@ -218,7 +213,7 @@ func (l *Listener) Run() error {
 	}
 }
 
-func (l *Listener) serve(conn net.Conn) {
+func (l *Listener) serve(conn *net.TCPConn) {
 	l.ids++
 	info := exchange.Conn{ID: l.ids, Remote: addrPort(conn.RemoteAddr()), Local: addrPort(conn.LocalAddr())}
 	if l.open.Add(1) > int64(l.opts.MaxConnections) || l.opts.Gate != nil && !l.opts.Gate.Enter(conn, info) {
@@ -276,16 +271,12 @@ func addrPort(addr net.Addr) netip.AddrPort {
 // temporary reports an error that says something of this moment or of one
 // client, not of the listener.
 func temporary(err error) bool {
-	for _, errno := range []syscall.Errno{
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return slices.Contains([]syscall.Errno{
 		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
 		syscall.ECONNABORTED, syscall.EPROTO, syscall.EPERM, syscall.EINTR,
 		syscall.ENETDOWN, syscall.EHOSTDOWN, syscall.EHOSTUNREACH, syscall.ENETUNREACH, // accept(2) of a broken client
-	} {
-		if errors.Is(err, errno) {
-			return true
-		}
-	}
-	return false
+	}, errno)
 }
 
 // pause grows from 5 ms to 1 s while accepting keeps failing, as net/http's.

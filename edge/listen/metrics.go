@@ -3,84 +3,58 @@ package listen
 import (
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
-	"sync/atomic"
+	"os"
+	"syscall"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// stage is a step between accepting a connection and its codec.
-type stage uint8
-
+// The stages of a handshake.
 const (
-	stageProxy stage = iota
-	stageTLS
-	stagePreface
-	stageCount
+	stageProxy   = "proxy"
+	stageTLS     = "tls"
+	stagePreface = "preface"
 )
 
-// cause is why a connection did not come past a stage.
-type cause uint8
-
-const (
-	causeTimeout     cause = iota
-	causeClosed            // by the client, or by the listener that closes
-	causeUntrusted         // the peer may not send a PROXY header
-	causeMalformed         // a PROXY header; bytes that are no TLS
-	causeCertificate       // the client's is not accepted
-	causeRejected          // the client's TLS refused, as it says itself
-	causeProtocol          // anything else: no version, suite or protocol in common
-	causeCount
-)
-
-// failures counts connections that did not reach a codec.
-type failures [stageCount][causeCount]atomic.Uint64
-
-// register makes the series of what can happen.
-func (f *failures) register(reg prometheus.Registerer, name string) error {
-	if reg == nil {
-		return nil
-	}
-	stages := [stageCount]string{"proxy", "tls", "preface"}
-	causes := [causeCount]string{"timeout", "closed", "untrusted", "malformed", "certificate", "rejected", "protocol"}
-	for s, happens := range [stageCount][]cause{
-		stageProxy:   {causeTimeout, causeClosed, causeUntrusted, causeMalformed, causeProtocol},
-		stageTLS:     {causeTimeout, causeClosed, causeMalformed, causeCertificate, causeRejected, causeProtocol},
-		stagePreface: {causeTimeout, causeClosed, causeProtocol},
+// newFailureCounter returns the counter of failed handshakes, with all possible series at 0.
+func newFailureCounter(listener string) *prometheus.CounterVec {
+	counter := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name:        "grayfed_listener_handshake_failures_total",
+		Help:        "Connections that failed during the PROXY header, the TLS handshake or protocol detection, by stage and reason.",
+		ConstLabels: prometheus.Labels{"listener": listener},
+	}, []string{"stage", "reason"})
+	for stage, reasons := range map[string][]string{
+		stageProxy:   {"untrusted", "malformed"},
+		stageTLS:     {"malformed", "certificate", "rejected"},
+		stagePreface: nil,
 	} {
-		for _, c := range happens {
-			counter := prometheus.NewCounterFunc(prometheus.CounterOpts{
-				Name: "grayfed_listener_handshake_failures_total", Help: "Connections that ended before their first request could be read, by stage and reason.",
-				ConstLabels: prometheus.Labels{"listener": name, "stage": stages[s], "reason": causes[c]},
-			}, func() float64 { return float64(f[s][c].Load()) })
-			if err := reg.Register(counter); err != nil {
-				return err
-			}
+		for _, reason := range append(reasons, "timeout", "closed", "protocol") {
+			counter.WithLabelValues(stage, reason)
 		}
 	}
-	return nil
+	return counter
 }
 
-func (f *failures) count(s stage, err error) { f[s][causeOf(err)].Add(1) }
-
-func causeOf(err error) cause {
-	if timedOut(err) {
-		return causeTimeout
+// countFailure counts a connection that did not reach a codec.
+func (l *Listener) countFailure(stage string, err error) {
+	reason := "protocol" // for example no common version, cipher suite or protocol
+	op, isOp := errors.AsType[*net.OpError](err)
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		reason = "timeout"
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed),
+		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		reason = "closed" // by the client or by the listener
+	case errors.Is(err, errUntrusted):
+		reason = "untrusted"
+	case errors.Is(err, errMalformed), errors.As(err, new(tls.RecordHeaderError)):
+		reason = "malformed"
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		reason = "certificate"
+	case isOp && op.Op == "remote error": // the client sent a TLS alert
+		reason = "rejected"
 	}
-	if goneAway(err) {
-		return causeClosed
-	}
-	if errors.Is(err, errUntrusted) {
-		return causeUntrusted
-	}
-	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok || errors.Is(err, errMalformed) {
-		return causeMalformed
-	}
-	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return causeCertificate
-	}
-	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" { // crypto/tls, of an alert
-		return causeRejected
-	}
-	return causeProtocol
+	l.failures.WithLabelValues(stage, reason).Inc()
 }

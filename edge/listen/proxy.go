@@ -46,7 +46,7 @@ type proxied struct {
 
 // readProxy reads a PROXY header, nothing behind it, and puts the addresses
 // that it names into info.
-func (l *Listener) readProxy(conn net.Conn, info *exchange.Conn) error {
+func (l *Listener) readProxy(conn *net.TCPConn, info *exchange.Conn) error {
 	peer := info.Remote.Addr()
 	if !slices.ContainsFunc(l.opts.ProxyFrom, func(p netip.Prefix) bool { return p.Contains(peer) }) {
 		return fmt.Errorf("%w: %s", errUntrusted, peer)
