@@ -23,12 +23,7 @@ const (
 var phaseNames = [...]string{"unknown", "parse", "connect", "send", "await", "receive", "respond", "tunnel"}
 
 // String is the name used in logs.
-func (p Phase) String() string {
-	if int(p) >= len(phaseNames) {
-		return "unknown"
-	}
-	return phaseNames[p]
-}
+func (p Phase) String() string { return nameOf(phaseNames[:], p) }
 
 // Fault is whose failure it was. Only FaultUpstream counts against an
 // endpoint's health.
@@ -45,11 +40,13 @@ const (
 var faultNames = [...]string{"unknown", "client", "upstream", "gateway"}
 
 // String is the name used in logs.
-func (f Fault) String() string {
-	if int(f) >= len(faultNames) {
+func (f Fault) String() string { return nameOf(faultNames[:], f) }
+
+func nameOf[T ~uint8](names []string, value T) string {
+	if int(value) >= len(names) {
 		return "unknown"
 	}
-	return faultNames[f]
+	return names[value]
 }
 
 // Error is a failure of one attempt or of the exchange.

@@ -29,19 +29,10 @@ const (
 	HTTP2
 )
 
+var protoNames = [...]string{"unknown", "HTTP/1.0", "HTTP/1.1", "HTTP/2"}
+
 // String is the version as access logs write it: "HTTP/1.1".
-func (p Proto) String() string {
-	switch p {
-	case HTTP10:
-		return "HTTP/1.0"
-	case HTTP11:
-		return "HTTP/1.1"
-	case HTTP2:
-		return "HTTP/2"
-	default:
-		return "unknown"
-	}
-}
+func (p Proto) String() string { return nameOf(protoNames[:], p) }
 
 // Request is the client's request. Strings may be views into a buffer of the
 // codec, valid until [Handler.Done] returns.

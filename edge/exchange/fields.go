@@ -1,5 +1,7 @@
 package exchange
 
+import "slices"
+
 // Field is one header or trailer field as it was received or as the gateway
 // set it. Name keeps the sender's letter case (HTTP/2 sends lower case);
 // comparisons ignore it.
@@ -97,27 +99,13 @@ func (f *Fields) Del(id FieldID) { f.removeAfter(0, id) }
 
 // DelName removes every field called name in any letter case.
 func (f *Fields) DelName(name string) {
-	kept := f.list[:0]
-	for _, field := range f.list {
-		if !EqualFold(field.Name, name) {
-			kept = append(kept, field)
-		}
-	}
-	clear(f.list[len(kept):])
-	f.list = kept
+	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return EqualFold(field.Name, name) })
 }
 
 // DelLike removes every field called name, in any letter case and with anything
 // but letters and digits in place of its dashes: see [FieldLookalike].
 func (f *Fields) DelLike(name string) {
-	kept := f.list[:0]
-	for _, field := range f.list {
-		if !Lookalike(name, field.Name) {
-			kept = append(kept, field)
-		}
-	}
-	clear(f.list[len(kept):])
-	f.list = kept
+	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return Lookalike(name, field.Name) })
 }
 
 func (f *Fields) removeAfter(from int, id FieldID) {

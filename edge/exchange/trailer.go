@@ -1,20 +1,16 @@
 package exchange
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // KeepTrailers drops the fields that must not come in a trailer because they
 // frame, route, authenticate or modify the message: RFC 9110, section 6.5.1.
 // What a codec or the gateway looks for in a head, or could be taken for it, is
 // among them: behind a gateway nobody else vouches for it.
 func (f *Fields) KeepTrailers() {
-	kept := f.list[:0]
-	for _, field := range f.list {
-		if field.ID == FieldOther && !forbiddenTrailer(field.Name) {
-			kept = append(kept, field)
-		}
-	}
-	clear(f.list[len(kept):])
-	f.list = kept
+	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return field.ID != FieldOther || forbiddenTrailer(field.Name) })
 }
 
 func forbiddenTrailer(name string) bool {
