@@ -61,8 +61,10 @@ func (o *TransportOptions) Connect(ctx context.Context, accept, handshake time.D
 	if timedOut, ok := errors.AsType[net.Error](err); ok {
 		failure.Timeout = timedOut.Timeout()
 	}
-	if shortage(err) {
-		failure.Fault = exchange.FaultGateway
+	switch errno, _ := errors.AsType[syscall.Errno](err); errno {
+	case syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL:
+		failure.Fault = exchange.FaultGateway // this machine is out of descriptors, memory or ports
+	default:
 	}
 	return nil, failure
 }
@@ -95,15 +97,4 @@ func (o *TransportOptions) open(ctx context.Context, accept, handshake time.Dura
 		return nil, fmt.Errorf("%w: %w", exchange.ErrHandshake, err)
 	}
 	return secure, nil
-}
-
-// shortage reports an error that says something of this machine, not of the
-// endpoint: no descriptor, memory or local port is left.
-func shortage(err error) bool {
-	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL} {
-		if errors.Is(err, errno) {
-			return true
-		}
-	}
-	return false
 }

@@ -23,7 +23,7 @@ const (
 	ClassHost                    // unreserved: reg-name without escapes
 	ClassIPv6                    // inside the brackets of an IPv6 address
 	classPath                    // ClassQuery without "?", "%" and "\"
-	classHex
+	ClassHex
 )
 
 var classes = func() (table [256]uint8) {
@@ -36,7 +36,7 @@ var classes = func() (table [256]uint8) {
 	mark(ClassToken|ClassLower, lower+"!#$%&'*+-.^_`|~")
 	mark(ClassToken, upper)
 	mark(ClassHost, lower+upper+"-._~")
-	mark(classHex|ClassIPv6, "0123456789abcdefABCDEF")
+	mark(ClassHex|ClassIPv6, "0123456789abcdefABCDEF")
 	mark(ClassIPv6, ":.")
 	for c := range table {
 		switch {
@@ -118,7 +118,7 @@ func TrimSpace(s string) string {
 // the path has an invalid or incomplete escape.
 func ParsePath(s string, req *exchange.Request) int {
 	i := Skip(s, 0, classPath)
-	for i+2 < len(s) && s[i] == '%' && Is(s[i+1], classHex) && Is(s[i+2], classHex) {
+	for i+2 < len(s) && s[i] == '%' && Is(s[i+1], ClassHex) && Is(s[i+2], ClassHex) {
 		i = Skip(s, i+3, classPath)
 	}
 	req.Path, req.Query, req.HasQuery = s[:i], "", i < len(s) && s[i] == '?'

@@ -45,7 +45,6 @@ type attempt struct {
 	out                 []byte
 	headUntil, deadline int64
 	keep                bool // the endpoint lets the connection be used again
-	wroteAny            bool
 	reused              bool
 	upload              *upload
 }
@@ -75,7 +74,7 @@ func (call *upstreamRequest) start() (again bool, failure *exchange.Error) {
 		failure = call.receive()
 	}
 	if failure != nil {
-		failure.Wrote, failure.Reused, failure.RetrySame = call.wroteAny, call.reused, call.reused
+		failure.Wrote, failure.Reused, failure.RetrySame = call.wrote > 0, call.reused, call.reused
 	}
 	if again || failure != nil {
 		call.x.Response.Reset()
@@ -139,10 +138,7 @@ func (call *upstreamRequest) finish() {
 		return
 	}
 	call.c = nil
-	sent := true
-	if call.upload != nil {
-		sent = call.upload.abandon()
-	}
+	sent := call.upload == nil || call.upload.abandon()
 	_ = call.x.Await(nil) // it fails for a non-nil argument only
 	c.call = nil
 	call.in.s = nil
@@ -156,7 +152,6 @@ func (call *upstreamRequest) finish() {
 // Release implements [exchange.Releaser]: nobody looks at the response any
 // more.
 func (call *upstreamRequest) Release() {
-	call.keep = call.keep && call.in.done
 	call.finish()
 	call.dropOut()
 	call.dropIn()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -57,9 +58,7 @@ func (call *upstreamRequest) Next() ([]byte, error) {
 }
 
 // over reports whether the deadline has passed.
-func (call *upstreamRequest) over() bool {
-	return call.deadline != 0 && call.t.eng.Now() >= call.deadline
-}
+func (call *upstreamRequest) over() bool { return codec.Expired(call.deadline, call.t.eng.Now()) }
 
 // uploads reports whether the endpoint has taken a part of the request within the
 // idle time: it may then take its time to go on with its response.
@@ -84,12 +83,7 @@ func (call *upstreamRequest) Waits() bool { return call.in.waits() }
 func (call *upstreamRequest) Buffered() ([]byte, bool) { return call.in.buffered() }
 
 // Trailer implements [exchange.Body].
-func (call *upstreamRequest) Trailer() *exchange.Fields {
-	if !call.in.done || call.in.trailer.Len() == 0 {
-		return nil
-	}
-	return &call.in.trailer
-}
+func (call *upstreamRequest) Trailer() *exchange.Fields { return call.in.receivedTrailer() }
 
 // Close implements [exchange.Body].
 func (call *upstreamRequest) Close() error {

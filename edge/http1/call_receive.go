@@ -44,9 +44,7 @@ func (call *upstreamRequest) receive() *exchange.Error {
 			if len(in.buf)-in.r-n < headRoom {
 				in.buf = append(make([]byte, 0, 2*bufferSize), in.buf[in.r:in.w]...)[:2*bufferSize]
 				in.w, in.r = in.w-in.r, 0
-				resp.Header.Reset()
-				call.head.reset()
-				n, proto, _ = parseResponse(in.buf[:in.w], resp, &call.head, call.t.limits)
+				continue // parse again, so that the fields point into the new buffer
 			}
 			in.r += n
 			return call.startBody(proto)

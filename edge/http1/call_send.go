@@ -2,8 +2,6 @@ package http1
 
 import (
 	"errors"
-	"net/http"
-	"strconv"
 
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -40,54 +38,6 @@ func requestFraming(req *exchange.Request) (bodyKind, int64) {
 	}
 }
 
-// appendRequest writes a request head.
-func appendRequest(out []byte, req *exchange.Request, address string, kind bodyKind, length int64) []byte {
-	out = append(out, req.Method...)
-	out = append(out, ' ')
-	out = append(out, req.Path...)
-	if req.HasQuery {
-		out = append(out, '?')
-		out = append(out, req.Query...)
-	}
-	out = append(out, " HTTP/1.1\r\nHost: "...)
-	if req.Authority != "" {
-		out = append(out, req.Authority...)
-	} else {
-		out = append(out, address...)
-	}
-	out = append(out, "\r\n"...)
-	out, _ = appendFields(out, &req.Header)
-	switch kind {
-	case bodyLength:
-		out = append(out, "Content-Length: "...)
-		out = strconv.AppendInt(out, length, 10)
-		out = append(out, "\r\n"...)
-	case bodyChunked:
-		out = append(out, "Transfer-Encoding: chunked\r\n"...)
-	default:
-		if req.Method == http.MethodPost || req.Method == http.MethodPut || req.Method == http.MethodPatch {
-			out = append(out, "Content-Length: 0\r\n"...)
-		}
-	}
-	switch {
-	case req.Upgrade != "":
-		out = append(out, "Connection: Upgrade\r\nUpgrade: "...)
-		out = append(out, req.Upgrade...)
-		out = append(out, "\r\n"...)
-	case req.TETrailers:
-		out = append(out, "Connection: TE\r\nTE: trailers\r\n"...)
-	}
-	return append(out, "\r\n"...)
-}
-
-func appendLastChunk(out []byte, trailer *exchange.Fields) []byte {
-	out = append(out, "0\r\n"...)
-	if trailer != nil {
-		out, _ = appendFields(out, trailer)
-	}
-	return append(out, "\r\n"...)
-}
-
 var errBeforeRequest = errors.New("endpoint answered or closed before the request was sent")
 
 // send writes the request as far as it is known, and waits for the response
@@ -97,7 +47,6 @@ func (call *upstreamRequest) send() (failure *exchange.Error, again bool) {
 	if c.raw != nil {
 		c.limit(call.headUntil, nil)
 		if err := c.rawRead(c.stepFn); err != nil {
-			call.wroteAny = call.wrote > 0
 			return call.failed(exchange.PhaseAwait, err), false
 		}
 	} else {
@@ -111,9 +60,8 @@ func (call *upstreamRequest) send() (failure *exchange.Error, again bool) {
 		// response belongs to no request, and the next endpoint may be free.
 		return call.failed(exchange.PhaseSend, errBeforeRequest), false
 	}
-	call.wroteAny = call.wrote > 0
 	if call.sendErr != 0 {
-		if call.reused && !call.wroteAny {
+		if call.reused && call.wrote == 0 {
 			return nil, true
 		}
 		return call.failed(exchange.PhaseSend, call.sendErr), false
@@ -122,7 +70,7 @@ func (call *upstreamRequest) send() (failure *exchange.Error, again bool) {
 		return nil, false
 	}
 	n, err := c.write(call.out[call.wrote:], call.writeIdle())
-	call.wroteAny = call.wroteAny || n > 0
+	call.wrote += n
 	if err != nil {
 		return call.failed(exchange.PhaseSend, err), false
 	}

@@ -66,9 +66,7 @@ func (in *inbound) decode() (piece []byte, more bool, reason codec.Reason) {
 		if len(b) == 0 {
 			return nil, true, codec.ReasonNone
 		}
-		if int64(len(b)) > in.left {
-			b = b[:in.left]
-		}
+		b = b[:min(int64(len(b)), in.left)]
 		in.r += len(b)
 		if in.left -= int64(len(b)); in.left == 0 {
 			in.state = chunkDataEnd
@@ -94,15 +92,11 @@ func (in *inbound) decode() (piece []byte, more bool, reason codec.Reason) {
 func (in *inbound) decodeSize(b []byte) (piece []byte, more bool, reason codec.Reason) {
 	var size int64
 	i := 0
-	for ; i < len(b); i++ {
-		digit := hexValue(b[i])
-		if digit < 0 {
-			break
-		}
+	for ; i < len(b) && codec.Is(b[i], codec.ClassHex); i++ {
 		if size > (1<<63-1)>>4 || i == 16 {
 			return nil, false, codec.ReasonChunk
 		}
-		size = size<<4 | digit
+		size = size<<4 | int64(b[i]&15+9*(b[i]>>6)) // letters have bit 6 set
 	}
 	if i == len(b) {
 		return nil, true, codec.ReasonNone
@@ -127,7 +121,7 @@ func (in *inbound) decodeSize(b []byte) (piece []byte, more bool, reason codec.R
 }
 
 func (in *inbound) decodeTrailer(b []byte) (piece []byte, more bool, reason codec.Reason) {
-	if len(b) >= 2 && b[0] == '\r' && b[1] == '\n' { // the usual case: none
+	if isLineEnd(b, 0) { // the usual case: none
 		in.r += 2
 		in.done = true
 		return nil, false, codec.ReasonNone
@@ -148,17 +142,4 @@ func (in *inbound) decodeTrailer(b []byte) (piece []byte, more bool, reason code
 	in.done = true
 	in.trailer.KeepTrailers() // framing fields were not among them in the first place
 	return nil, false, codec.ReasonNone
-}
-
-func hexValue(c byte) int64 {
-	switch {
-	case '0' <= c && c <= '9':
-		return int64(c - '0')
-	case 'a' <= c && c <= 'f':
-		return int64(c - 'a' + 10)
-	case 'A' <= c && c <= 'F':
-		return int64(c - 'A' + 10)
-	default:
-		return -1
-	}
 }

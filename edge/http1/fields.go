@@ -38,11 +38,7 @@ const needMore = 0
 // It returns the index behind it, or needMore. Fields that frame the message
 // or belong to the connection go to h, the rest to f, as views into b.
 func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (int, codec.Reason) {
-	count := 0
-	for {
-		if i >= len(b) {
-			return needMore, codec.ReasonNone
-		}
+	for count := 1; ; count++ {
 		start := i
 		i = codec.Skip(view(b), i, codec.ClassToken)
 		if i == len(b) {
@@ -52,22 +48,19 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 			return endOfFields(b, i, start)
 		}
 		name := view(b[start:i])
-		for i++; i < len(b) && (b[i] == ' ' || b[i] == '\t'); i++ {
+		for i++; i < len(b) && codec.IsSpace(b[i]); i++ {
 		}
 		from := i
 		i = codec.SkipText(b, i)
-		if i+1 >= len(b) {
-			return needMore, lineSoFar(b, i)
-		}
-		if b[i] != '\r' || b[i+1] != '\n' {
-			return needMore, badLineEnd(b[i])
+		if !isLineEnd(b, i) {
+			return needMore, badLineEnd(b, i)
 		}
 		to := i
-		for to > from && (b[to-1] == ' ' || b[to-1] == '\t') {
+		for to > from && codec.IsSpace(b[to-1]) {
 			to--
 		}
 		i += 2
-		if count++; count > maxFields {
+		if count > maxFields {
 			return needMore, codec.ReasonTooManyFields
 		}
 		field := exchange.Field{Name: name, Value: view(b[from:to]), ID: exchange.LookupField(name), Valid: true}
@@ -82,44 +75,35 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 // endOfFields judges what is not a name and a colon: the empty line that ends
 // the fields, or an error.
 func endOfFields(b []byte, i, start int) (int, codec.Reason) {
-	if i > start {
+	switch {
+	case i > start:
 		return needMore, codec.ReasonFieldName
-	}
-	switch b[i] {
-	case '\r':
-		if i+1 == len(b) {
-			return needMore, codec.ReasonNone
-		}
-		if b[i+1] != '\n' {
-			return needMore, codec.ReasonBareCR
-		}
+	case isLineEnd(b, i):
 		return i + 2, codec.ReasonNone
-	case '\n':
-		return needMore, codec.ReasonBareLF
-	case ' ', '\t':
+	case b[i] == '\r' || b[i] == '\n':
+		return needMore, badLineEnd(b, i)
+	case codec.IsSpace(b[i]):
 		return needMore, codec.ReasonFolded
 	default:
 		return needMore, codec.ReasonFieldName
 	}
 }
 
-func badLineEnd(c byte) codec.Reason {
-	switch c {
-	case '\r':
+// isLineEnd reports whether b has CRLF at i.
+func isLineEnd(b []byte, i int) bool { return i+1 < len(b) && b[i] == '\r' && b[i+1] == '\n' }
+
+// badLineEnd returns why b has no CRLF at i, or ReasonNone if the CRLF may still arrive.
+func badLineEnd(b []byte, i int) codec.Reason {
+	switch {
+	case i == len(b), i+1 == len(b) && b[i] == '\r':
+		return codec.ReasonNone
+	case b[i] == '\r':
 		return codec.ReasonBareCR
-	case '\n':
+	case b[i] == '\n':
 		return codec.ReasonBareLF
 	default:
 		return codec.ReasonFieldValue
 	}
-}
-
-// lineSoFar judges the last byte at hand, if there is one.
-func lineSoFar(b []byte, i int) codec.Reason {
-	if i < len(b) && b[i] != '\r' {
-		return badLineEnd(b[i])
-	}
-	return codec.ReasonNone
 }
 
 // take notes a field that ends here. Faults are noted too and judged once all
@@ -193,10 +177,7 @@ func (h *head) framing(proto exchange.Proto) codec.Reason {
 
 // persistent reports whether the sender lets the connection be used again.
 func (h *head) persistent(proto exchange.Proto) bool {
-	if h.closes {
-		return false
-	}
-	return proto == exchange.HTTP11 || h.keepAlive
+	return !h.closes && (proto == exchange.HTTP11 || h.keepAlive)
 }
 
 // switchTo is the protocol that a message asks for or agrees to; empty for

@@ -88,9 +88,7 @@ func (in *inbound) next() ([]byte, error) {
 	}
 	piece := in.buf[in.r:in.w]
 	if in.kind == bodyLength {
-		if int64(len(piece)) > in.left {
-			piece = piece[:in.left]
-		}
+		piece = piece[:min(int64(len(piece)), in.left)]
 		in.left -= int64(len(piece))
 		in.done = in.left == 0
 	}
@@ -158,4 +156,12 @@ func (in *inbound) drop() {
 		in.left = 0
 	}
 	in.taken, in.done, in.ready = true, true, nil
+}
+
+// receivedTrailer returns the trailer fields once the body has ended, or nil.
+func (in *inbound) receivedTrailer() *exchange.Fields {
+	if !in.done || in.trailer.Len() == 0 {
+		return nil
+	}
+	return &in.trailer
 }

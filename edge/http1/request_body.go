@@ -88,11 +88,9 @@ func (b *requestBody) Receive() error {
 // failed makes an error of the body the client's.
 func (b *requestBody) failed(err error) *exchange.Error {
 	failure := &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultClient, Wrote: true, Status: 400, Err: err}
-	if reason, ok := errors.AsType[codec.Reason](err); ok {
+	switch reason, malformed := errors.AsType[codec.Reason](err); {
+	case malformed:
 		b.c.srv.Rejected[reason].Add(1)
-		return failure
-	}
-	switch {
 	case errors.Is(err, exchange.ErrTimeout):
 		b.c.srv.Rejected[codec.ReasonBodyTimeout].Add(1)
 		failure.Timeout, failure.Status = true, codec.ReasonBodyTimeout.Status()
@@ -182,12 +180,7 @@ func (b *requestBody) discard() bool {
 func (b *requestBody) Buffered() ([]byte, bool) { return b.s.in.buffered() }
 
 // Trailer implements [exchange.Body].
-func (b *requestBody) Trailer() *exchange.Fields {
-	if !b.s.in.done || b.s.in.trailer.Len() == 0 {
-		return nil
-	}
-	return &b.s.in.trailer
-}
+func (b *requestBody) Trailer() *exchange.Fields { return b.s.in.receivedTrailer() }
 
 // Close implements [exchange.Body].
 func (b *requestBody) Close() error { return nil }

@@ -197,11 +197,9 @@ func finishRequest(req *exchange.Request, h *head) codec.Reason {
 	if req.Authority == "" { // else RFC 9112, section 3.2.2: the target's overrides
 		req.Authority = h.Host
 	}
-	switch {
-	case h.codings > 0:
-		req.ContentLength = -1
-	default:
-		req.ContentLength = h.Length
+	req.ContentLength, req.TETrailers, req.Trailer = h.Length, h.teTrailers, ""
+	if h.codings > 0 {
+		req.ContentLength, req.Trailer = -1, h.Trailer
 	}
 	hasBody := req.ContentLength != 0
 	req.ExpectContinue = false
@@ -214,10 +212,6 @@ func finishRequest(req *exchange.Request, h *head) codec.Reason {
 	req.Upgrade = ""
 	if req.Proto == exchange.HTTP11 && !hasBody {
 		req.Upgrade = h.switchTo()
-	}
-	req.TETrailers, req.Trailer = h.teTrailers, ""
-	if h.codings > 0 {
-		req.Trailer = h.Trailer
 	}
 	h.dropNamed(&req.Header)
 	return codec.ReasonNone

@@ -5,43 +5,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
-
-// statusLines holds the status line of each status with a known phrase.
-var statusLines = func() (lines [600]string) {
-	for status := 100; status < len(lines); status++ {
-		lines[status] = fmt.Sprintf("HTTP/1.1 %d %s\r\n", status, http.StatusText(status))
-	}
-	return lines
-}()
-
-// appendFields writes fields, without those that end at this hop and without
-// what would break the line it stands on: a handler's mistake must not split a
-// message in two.
-func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) {
-	list := fields.All()
-	for i := range list {
-		field := &list[i]
-		if codec.IsHopByHop(field.ID) {
-			continue
-		}
-		line := len(out)
-		out = append(out, field.Name...)
-		out = append(out, ": "...)
-		out = append(out, field.Value...)
-		if !field.Valid && codec.SkipText(out, line) < len(out) {
-			out = out[:line]
-			continue
-		}
-		hasDate = hasDate || field.ID == exchange.FieldDate
-		out = append(out, "\r\n"...)
-	}
-	return out, hasDate
-}
 
 // respond writes the response. It reports whether the connection may carry
 // another request, and what went wrong within the response, if anything.
@@ -84,9 +51,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 	case kind == bodyChunked:
 		out = append(out, "Transfer-Encoding: chunked\r\n"...)
 	case kind != bodyUntilClose && length >= 0:
-		out = append(out, "Content-Length: "...)
-		out = strconv.AppendInt(out, length, 10)
-		out = append(out, "\r\n"...)
+		out = appendContentLength(out, length)
 	}
 	switch {
 	case !again:
@@ -125,9 +90,6 @@ func (c *serverConn) writeFailed(err error) *exchange.Error {
 	return failure
 }
 
-// chunkFrame is the most that frames a chunk and ends a body without trailers.
-const chunkFrame = 16 + len("\r\n\r\n0\r\n\r\n")
-
 // stream pulls the response's body and writes it, the first piece together
 // with the head.
 func (c *serverConn) stream(x *exchange.Exchange, kind bodyKind) *exchange.Error {
@@ -160,9 +122,11 @@ func (c *serverConn) stream(x *exchange.Exchange, kind bodyKind) *exchange.Error
 			}
 		}
 		if len(s.out)+len(piece)+chunkFrame > cap(s.out) || (kind != bodyChunked && len(s.out) == 0) {
-			if failure := c.putLarge(x, kind, piece); failure != nil {
-				return failure
+			x.ResponseBytes += int64(len(piece))
+			if err := c.writePiece(s.out, kind, piece, c.srv.Options.WriteTimeout); err != nil {
+				return c.writeFailed(err)
 			}
+			s.out = s.out[:0]
 			continue
 		}
 		c.put(x, kind, piece)
@@ -185,57 +149,15 @@ func (c *serverConn) put(x *exchange.Exchange, kind bodyKind, piece []byte) {
 	c.sess.out = appendPiece(c.sess.out, kind, piece)
 }
 
-// appendPiece writes a piece of a body, as a chunk if the body is chunked.
-func appendPiece(out []byte, kind bodyKind, piece []byte) []byte {
-	if kind != bodyChunked {
-		return append(out, piece...)
-	}
-	if len(piece) == 0 {
-		return out // an empty chunk would end the body
-	}
-	out = strconv.AppendInt(out, int64(len(piece)), 16)
-	out = append(out, "\r\n"...)
-	out = append(out, piece...)
-	return append(out, "\r\n"...)
-}
-
-// putLarge writes a piece that does not fit behind what is in the out buffer.
-func (c *serverConn) putLarge(x *exchange.Exchange, kind bodyKind, piece []byte) *exchange.Error {
-	s := c.sess
-	x.ResponseBytes += int64(len(piece))
-	if kind == bodyChunked {
-		s.out = strconv.AppendInt(s.out, int64(len(piece)), 16)
-		s.out = append(s.out, "\r\n"...)
-	}
-	if failure := c.flush(); failure != nil {
-		return failure
-	}
-	if _, err := c.write(piece, c.srv.Options.WriteTimeout); err != nil {
-		return c.writeFailed(err)
-	}
-	if kind == bodyChunked {
-		s.out = append(s.out, "\r\n"...)
-		return c.flush()
-	}
-	return nil
-}
-
 // endBody ends a chunked body, and gives the upstream's connection back
 // before the last write, so that another request may have it already.
 func (c *serverConn) endBody(x *exchange.Exchange, kind bodyKind) *exchange.Error {
 	s := c.sess
 	if kind == bodyChunked {
-		s.out = append(s.out, "0\r\n"...)
-		if trailer := x.Response.Body.Trailer(); trailer != nil {
-			s.out, _ = appendFields(s.out, trailer)
-		}
-		s.out = append(s.out, "\r\n"...)
+		s.out = appendLastChunk(s.out, x.Response.Body.Trailer())
 	}
 	if err := x.Response.Body.Close(); err != nil {
 		return exchange.AsError(err)
-	}
-	if len(s.out) == 0 {
-		return nil
 	}
 	return c.flush()
 }
@@ -249,14 +171,8 @@ func (c *serverConn) WriteInterim(status int, header *exchange.Fields) error {
 	body := &c.sess.body
 	body.mu.Lock()
 	defer body.mu.Unlock()
-	s := c.sess
-	s.out = append(s.takeOut(c.eng), statusLines[status]...)
-	s.out, _ = appendFields(s.out, header)
-	s.out = append(s.out, "\r\n"...)
-	if failure := c.flush(); failure != nil {
-		return failure
-	}
-	return nil
+	c.sess.out = appendSection(append(c.sess.takeOut(c.eng), statusLines[status]...), header)
+	return c.flush().ErrorOrNil()
 }
 
 // refuse answers a request that no handler is to see, and ends the connection.
@@ -270,9 +186,8 @@ func (c *serverConn) refuse(reason codec.Reason) {
 	if status == http.StatusMethodNotAllowed {
 		out = append(out, "Allow: GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS\r\n"...)
 	}
-	out = append(out, "Content-Type: application/problem+json\r\nConnection: close\r\nContent-Length: "...)
-	out = strconv.AppendInt(out, int64(len(problem)), 10)
-	out = append(out, "\r\n\r\n"...)
+	out = append(out, "Content-Type: application/problem+json\r\nConnection: close\r\n"...)
+	out = append(appendContentLength(out, int64(len(problem))), "\r\n"...)
 	if s.x.Request.Method != http.MethodHead {
 		out = append(out, problem...)
 	}

@@ -20,17 +20,11 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 	default:
 		return needMore, 0, codec.ReasonStatusLine
 	}
-	status := 0
-	for _, c := range b[9:12] {
-		if c < '0' || c > '9' {
-			return needMore, 0, codec.ReasonStatusLine
-		}
-		status = status*10 + int(c-'0')
-	}
-	if status < 100 || status > 599 {
+	status, ok := codec.ParseDecimal(view(b[9:12]))
+	if !ok || status < 100 || status > 599 {
 		return needMore, 0, codec.ReasonStatusLine
 	}
-	resp.Status = status
+	resp.Status = int(status)
 	// RFC 9112 wants a space even before an empty reason; servers that leave
 	// it out are many, and nothing can be read into it.
 	i := len(prefix)
@@ -38,11 +32,8 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 		return needMore, 0, codec.ReasonStatusLine
 	}
 	i = codec.SkipText(b, i)
-	if i+1 >= len(b) {
-		return needMore, proto, lineSoFar(b, i)
-	}
-	if b[i] != '\r' || b[i+1] != '\n' {
-		return needMore, 0, badLineEnd(b[i])
+	if !isLineEnd(b, i) {
+		return needMore, proto, badLineEnd(b, i)
 	}
 	i, reason = parseFields(b, i+2, &resp.Header, h, limits.fields)
 	if i == needMore || reason != codec.ReasonNone {

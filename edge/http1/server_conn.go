@@ -192,7 +192,7 @@ func (c *serverConn) close() {
 
 // cut ends the connection whatever it does.
 func (c *serverConn) Abort() {
-	c.interrupt()
+	c.Interrupt()
 	if c.ending.Load() {
 		socket.Sever(c.nc)
 	}

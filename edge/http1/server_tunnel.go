@@ -19,11 +19,8 @@ func (c *serverConn) serveTunnel(x *exchange.Exchange) *exchange.Error {
 	c.checking.Unlock()
 	defer c.phase.Store(phaseBusy)
 	out := append(s.takeOut(c.eng), statusLines[101]...)
-	out = append(out, "Connection: Upgrade\r\nUpgrade: "...)
-	out = append(out, x.Response.Upgrade...)
-	out = append(out, "\r\n"...)
-	out, _ = appendFields(out, &x.Response.Header)
-	s.out = append(out, "\r\n"...)
+	out = appendLine(out, "Connection: Upgrade\r\nUpgrade: ", x.Response.Upgrade)
+	s.out = appendSection(out, &x.Response.Header)
 	if failure := c.flush(); failure != nil {
 		return failure
 	}
@@ -71,4 +68,4 @@ func (t *tunnelClient) CloseWrite(time.Duration) error { return t.c.closeWrite()
 func (t *tunnelClient) StopReads() { t.c.stopReads(&t.reads) }
 
 // Interrupt implements [tunnel.Client].
-func (t *tunnelClient) Interrupt(error) { t.c.interrupt() }
+func (t *tunnelClient) Interrupt(error) { t.c.Interrupt() }

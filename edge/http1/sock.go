@@ -37,20 +37,31 @@ type sock struct {
 	// connection is not a [socket.Conn].
 	tcpBelowTLS *socket.Conn
 
-	rp       []byte // buffer of the read in progress
+	readOp
+	writeOp
+}
+
+// readOp is the read in progress. It is kept here, and not in a closure, so that a read
+// does not allocate.
+type readOp struct {
+	rp       []byte
 	rn       int
 	rerr     syscall.Errno
-	reads    bool         // the read in progress has waited
-	rlimit   int64        // readUntil for the read in progress, once it waits
-	rcontrol *readControl // of the read in progress
-	wp       []byte
-	wn       int
-	werr     syscall.Errno
-	writes   bool // the write in progress has waited
-	widle    time.Duration
+	reads    bool
+	rlimit   int64 // becomes readUntil once the read waits
+	rcontrol *readControl
 	readFn   func(fd uintptr) bool
-	writeFn  func(fd uintptr) bool
 	one      [1]byte
+}
+
+// writeOp is the write in progress.
+type writeOp struct {
+	wp      []byte
+	wn      int
+	werr    syscall.Errno
+	writes  bool
+	widle   time.Duration
+	writeFn func(fd uintptr) bool
 }
 
 // readControl lets another goroutine end or shorten the waits for one message. It
@@ -105,8 +116,8 @@ func (s *sock) limitReads(of *readControl, until int64) {
 	}
 }
 
-// interrupt ends this and all later waits.
-func (s *sock) interrupt() {
+// Interrupt ends this and all later waits.
+func (s *sock) Interrupt() {
 	s.stopped.Store(true)
 	_ = s.nc.SetDeadline(longAgo()) // it fails on a closed connection only
 }

@@ -209,7 +209,7 @@ func TestInterruptionCannotBeMissed(t *testing.T) {
 				}
 			})
 		}
-		s.interrupt()
+		s.Interrupt()
 		waking.Wait()
 		if err := <-ended; !errors.Is(err, exchange.ErrInterrupted) {
 			t.Fatalf("read ended with %v", err)

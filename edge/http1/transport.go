@@ -3,6 +3,7 @@ package http1
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -81,11 +82,7 @@ func (t *Transport) Stats() codec.TransportStats {
 
 // sweep closes connections that have been unused for too long.
 func (t *Transport) Sweep(now int64) {
-	for {
-		c := t.stale(now)
-		if c == nil {
-			return
-		}
+	for c := t.stale(now); c != nil; c = t.stale(now) {
 		c.close()
 	}
 }
@@ -98,9 +95,7 @@ func (t *Transport) stale(now int64) *upstreamConn {
 		return nil
 	}
 	c := t.idle[0]
-	n := copy(t.idle, t.idle[1:])
-	t.idle[n] = nil
-	t.idle = t.idle[:n]
+	t.idle = slices.Delete(t.idle, 0, 1)
 	t.open--
 	return c
 }
@@ -153,16 +148,11 @@ func (t *Transport) get(x *exchange.Exchange) (*upstreamConn, error) {
 			t.forget()
 		}
 	}()
-	c, failure := t.connect(x)
-	return c, failure.ErrorOrNil()
-}
-
-func (t *Transport) connect(x *exchange.Exchange) (*upstreamConn, *exchange.Error) {
 	nc, failure := t.options.ConnectFor(x)
 	if failure != nil {
 		return nil, failure
 	}
-	c := &upstreamConn{t: t}
+	c = &upstreamConn{t: t}
 	c.init(nc, t.eng)
 	c.stepFn = c.step
 	t.eng.Add(c)
@@ -204,9 +194,6 @@ type upstreamConn struct {
 	stepFn    func(fd uintptr) bool
 	call      *upstreamRequest // the exchange it carries
 }
-
-// Interrupt implements [exchange.Interrupter].
-func (c *upstreamConn) Interrupt() { c.interrupt() }
 
 func (c *upstreamConn) close() {
 	c.eng.Remove(c)

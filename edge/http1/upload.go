@@ -2,9 +2,7 @@ package http1
 
 import (
 	"errors"
-	"fmt"
 	"io"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -114,28 +112,16 @@ func (u *upload) run(left int64, idle, head time.Duration) {
 // fail records a failure of the request's body and ends the exchange.
 func (u *upload) fail(failure *exchange.Error) {
 	u.failure = failure
-	u.c.interrupt()
+	u.c.Interrupt()
 }
 
 // write sends one piece.
 func (u *upload) write(out []byte, piece []byte, idle time.Duration) error {
-	if u.kind != bodyChunked {
-		_, err := u.c.write(piece, idle)
-		return err
-	}
-	if len(piece)+chunkFrame <= cap(out) {
+	if u.kind == bodyChunked && len(piece)+chunkFrame <= cap(out) {
 		_, err := u.c.write(appendPiece(out, u.kind, piece), idle)
 		return err
 	}
-	out = strconv.AppendInt(out, int64(len(piece)), 16)
-	if _, err := u.c.write(append(out, "\r\n"...), idle); err != nil {
-		return err
-	}
-	if _, err := u.c.write(piece, idle); err != nil {
-		return err
-	}
-	_, err := u.c.write([]byte("\r\n"), idle)
-	return err
+	return u.c.writePiece(out, u.kind, piece, idle)
 }
 
 // sent judges a write. After a failure the response is awaited for a little
@@ -160,7 +146,7 @@ func (u *upload) abandon() bool {
 	default:
 	}
 	if !u.claimed.CompareAndSwap(false, true) && !u.endsByItself() {
-		u.c.interrupt()
+		u.c.Interrupt()
 		if body, ok := u.body.(exchange.Stopper); ok {
 			body.StopPulls(true)
 			defer body.StopPulls(false)
@@ -177,26 +163,10 @@ func (u *upload) endsByItself() bool {
 	if !u.last.Load() {
 		return false
 	}
-	timer := time.NewTimer(lastWrite)
-	defer timer.Stop()
 	select {
 	case <-u.done:
 		return true
-	case <-timer.C:
+	case <-time.After(lastWrite):
 		return false
 	}
-}
-
-// switchProtocol makes a tunnel of the connection, if that was asked for.
-// n is the length of the response's head.
-func (call *upstreamRequest) switchProtocol(n int) *exchange.Error {
-	asked, agreed := call.x.Request.Upgrade, call.head.switchTo()
-	if asked == "" || !exchange.EqualFold(asked, agreed) || call.upload != nil {
-		return call.failed(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", codec.ErrUnrequestedUpgrade))
-	}
-	call.in.r += n
-	call.x.Response.Upgrade = agreed
-	call.x.Response.ContentLength = -1
-	call.x.Response.Tunnel = &upTunnel{call: call, c: call.c}
-	return nil
 }
