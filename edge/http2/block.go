@@ -1,6 +1,7 @@
 package http2
 
 import (
+	"cmp"
 	"strings"
 
 	"golang.org/x/net/http2/hpack"
@@ -50,11 +51,7 @@ func (b *block) reset() {
 	*b = block{fields: b.fields, cookies: b.cookies[:0], maxSize: b.maxSize, maxCount: b.maxCount, trims: b.trims, HopFields: codec.HopFields{Length: -1}}
 }
 
-func (b *block) bad(reason codec.Reason) {
-	if b.malformed == codec.ReasonNone {
-		b.malformed = reason
-	}
-}
+func (b *block) bad(reason codec.Reason) { b.malformed = cmp.Or(b.malformed, reason) }
 
 // emit takes one field. It is called by the decoder.
 func (b *block) emit(f hpack.HeaderField) {

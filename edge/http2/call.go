@@ -71,22 +71,10 @@ func (t *Transport) newCall(c *upstreamConn, x *exchange.Exchange) *upstreamRequ
 }
 
 // Interrupt implements [exchange.Interrupter].
-func (call *upstreamRequest) Interrupt() {
-	call.l.mu.Lock()
-	defer call.l.unlock()
-	call.fail(exchange.ErrInterrupted)
-}
+func (call *upstreamRequest) Interrupt() { call.interrupt(exchange.ErrInterrupted) }
 
-// start sends the request and receives the response's head. After a failure
-// the call is finished.
-func (call *upstreamRequest) start() *exchange.Error {
-	failure := call.roundTrip()
-	if failure != nil {
-		call.finish()
-	}
-	return failure
-}
-
+// roundTrip sends the request and receives the response head. After a failure, the caller
+// must call finish.
 func (call *upstreamRequest) roundTrip() *exchange.Error {
 	x, t := call.x, call.t
 	if cause := x.Await(call); cause != nil {
@@ -98,15 +86,11 @@ func (call *upstreamRequest) roundTrip() *exchange.Error {
 		}
 	}
 	call.encoded = appendRequest(call.encoded[:0], &x.Request, t)
-	rest, err := call.sendRequest()
-	if err != nil {
+	if err := call.sendRequest(); err != nil {
 		if !errors.Is(err, exchange.ErrInterrupted) {
 			t.retire(call.conn, nil)
 		}
 		return call.failed(exchange.PhaseSend, err)
-	}
-	if rest && !call.held {
-		call.upload.start()
 	}
 	if err := call.awaitHead(); err != nil {
 		return call.failed(exchange.PhaseAwait, err)
@@ -116,56 +100,57 @@ func (call *upstreamRequest) roundTrip() *exchange.Error {
 }
 
 // sendRequest opens the stream and sends the header section, together with the
-// body if all of it has arrived and fits one frame and the windows. It reports
-// whether the body still has to be sent.
-func (call *upstreamRequest) sendRequest() (rest bool, err error) {
+// body if all of it has arrived and fits one frame and the windows. Any other
+// body is left to the upload.
+func (call *upstreamRequest) sendRequest() error {
 	l, req := call.l, &call.x.Request
-	var first firstPiece
-	hasBody := req.Body != nil && req.ContentLength != 0
+	var data []byte
+	var trailer *exchange.Fields
+	hasBody, whole := req.Body != nil && req.ContentLength != 0, false
 	if hasBody {
-		first.take(req)
-		if first.whole {
-			first.trailer = call.trailerOf(req)
+		if data, whole = bufferedBody(req); whole {
+			trailer = call.trailerOf(req)
 		}
 	}
 	l.mu.Lock()
 	defer l.unlock()
 	switch {
 	case call.err != nil:
-		return false, call.err
+		return call.err
 	case l.err != nil:
-		return false, l.err
+		return l.err
 	case l.gone || l.nextID > maxStreamID:
-		return false, errGoneAway
+		return errGoneAway
 	}
 	call.open(l.nextID)
 	l.nextID += 2
 	call.headAt, call.sentAt, call.queuedIt = l.queued, l.eng.Now(), true
 	l.budget.earn(budgetStream)
-	whole := first.whole && len(first.data) <= call.room()
+	whole = whole && len(data) <= call.room()
 	if call.held = hasBody && !whole && call.t.options.HoldBodies; call.held {
 		call.encoded = appendField(call.encoded, "expect", "100-continue")
 	}
 	call.queueHeader(call.encoded, !hasBody && req.Upgrade == "")
 	call.conn.probe()
-	if hasBody && whole {
-		call.queueFirst(&first)
+	if whole {
+		call.queue(data, trailer == nil)
+		if trailer != nil {
+			call.encoded, _ = appendFields(call.encoded[:0], trailer)
+			call.queueHeader(call.encoded, true)
+		}
 	}
 	call.headUntil = codec.Sooner(l.eng.After(call.x.Timeouts.Head), call.deadline)
 	l.flush()
-	return hasBody && !whole, nil
+	if hasBody && !whole && !call.held {
+		call.upload.start()
+	}
+	return nil
 }
 
-// firstPiece is a body that is there completely.
-type firstPiece struct {
-	whole   bool
-	data    []byte
-	trailer *exchange.Fields
-}
-
-func (f *firstPiece) take(req *exchange.Request) {
-	f.data, f.whole = req.Body.Buffered()
-	f.whole = f.whole && (req.ContentLength < 0 || int64(len(f.data)) == req.ContentLength)
+// bufferedBody returns the request's body, and whether all of it has arrived.
+func bufferedBody(req *exchange.Request) (data []byte, whole bool) {
+	data, whole = req.Body.Buffered()
+	return data, whole && (req.ContentLength < 0 || int64(len(data)) == req.ContentLength)
 }
 
 // trailerOf returns the trailer fields that follow a body that has ended. It
@@ -176,15 +161,6 @@ func (call *upstreamRequest) trailerOf(req *exchange.Request) *exchange.Fields {
 		return nil
 	}
 	return req.Body.Trailer()
-}
-
-// queueFirst queues a body that is there completely. mu is held.
-func (call *upstreamRequest) queueFirst(f *firstPiece) {
-	call.queue(f.data, f.trailer == nil)
-	if f.trailer != nil {
-		call.encoded, _ = appendFields(call.encoded[:0], f.trailer)
-		call.queueHeader(call.encoded, true)
-	}
 }
 
 // awaitHead waits for the response's head and passes interim ones on.
@@ -202,7 +178,7 @@ func (call *upstreamRequest) awaitHead() error {
 			continue
 		case call.held && (call.continued || call.headed && !call.peerEnded):
 			call.held = false
-			call.upload.startLocked()
+			call.upload.start()
 			continue
 		case call.headed:
 			call.readUntil, call.late = 0, false

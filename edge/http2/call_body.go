@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -23,7 +24,7 @@ func (call *upstreamRequest) Next() ([]byte, error) {
 		}
 		return nil, &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultGateway, Wrote: true, Err: exchange.ErrClosed}
 	}
-	late := call.deadline != 0 && call.t.eng.Now() >= call.deadline
+	late := codec.Expired(call.deadline, call.t.eng.Now())
 	piece, err := call.pull(call.x.Timeouts.Idle, call.deadline)
 	if err == nil {
 		return piece, nil

@@ -1,6 +1,7 @@
 package http2
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -24,11 +25,7 @@ func appendRequest(out []byte, req *exchange.Request, t *Transport) []byte {
 		scheme = indexSchemeHTTPS
 	}
 	out = appendIndexed(out, scheme)
-	authority := req.Authority
-	if authority == "" {
-		authority = t.options.Address
-	}
-	out = appendNamed(out, indexAuthority, authority)
+	out = appendNamed(out, indexAuthority, cmp.Or(req.Authority, t.options.Address))
 	switch {
 	case req.HasQuery:
 		out = appendInt(out, 0, 4, indexPath)

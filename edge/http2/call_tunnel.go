@@ -1,6 +1,7 @@
 package http2
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -52,10 +53,7 @@ func (call *upstreamRequest) connects() (err error, enabled bool) {
 	l := call.l
 	l.mu.Lock()
 	defer l.unlock()
-	if call.err != nil {
-		return call.err, false
-	}
-	return l.err, l.peer.connect
+	return cmp.Or(call.err, l.err), l.peer.connect
 }
 
 // switchProtocol makes a tunnel of the stream.
@@ -92,12 +90,7 @@ func (t *upTunnel) Read(p []byte) (int, error) {
 }
 
 // Write implements [exchange.Tunnel].
-func (t *upTunnel) Write(p []byte) (int, error) {
-	if err := t.call.send(p, false, true, t.call.writeIdle()); err != nil {
-		return 0, err
-	}
-	return len(p), nil
-}
+func (t *upTunnel) Write(p []byte) (int, error) { return t.call.write(p, t.call.writeIdle()) }
 
 // CloseWrite implements [exchange.Tunnel].
 func (t *upTunnel) CloseWrite() error { return t.call.send(nil, true, true, t.call.writeIdle()) }

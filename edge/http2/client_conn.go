@@ -35,10 +35,7 @@ type upstreamConn struct {
 	done         chan struct{}   // closed when the reader has ended
 }
 
-var (
-	_ side            = (*upstreamConn)(nil)
-	_ codec.Sweepable = (*upstreamConn)(nil)
-)
+var _ side = (*upstreamConn)(nil)
 
 // connState is how well a connection suits new exchanges, the best first.
 type connState uint8
@@ -98,15 +95,13 @@ func (c *upstreamConn) run() {
 		func() { c.goodbye(err) },
 		c.settingsKnown,
 		func() { c.eng.Remove(c) },
-		func() { c.t.forget() },
+		c.t.forget,
 	)
 }
 
 // settingsKnown ends the wait for the endpoint's settings.
 func (c *upstreamConn) settingsKnown() {
-	select {
-	case <-c.greeted:
-	default:
+	if c.silent() {
 		close(c.greeted)
 	}
 }
@@ -309,17 +304,12 @@ func (c *upstreamConn) header(id uint32, end bool) *fault {
 	c.mu.Lock()
 	defer c.unlock()
 	st := c.streams[id]
-	if st == nil {
-		if c.idle(id) {
-			return faultFrame
-		}
-		if c.closed.find(id) == closedByUs {
-			return c.spendLate(id)
-		}
-		return c.refuse(id, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
-	}
 	switch {
-	case st.peerEnded || st.reset == closedByPeer:
+	case st == nil && c.idle(id):
+		return faultFrame
+	case st == nil && c.closed.find(id) == closedByUs:
+		return c.spendLate(id)
+	case st == nil || st.peerEnded || st.reset == closedByPeer:
 		return c.refuse(id, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	case st.err != nil:
 		return nil

@@ -1,6 +1,7 @@
 package http2
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/grayfed/grayfed/edge/codec"
@@ -14,20 +15,14 @@ import (
 
 // staticNames are the field names of HPACK's static table with the index of
 // their first entry: RFC 7541, appendix A.
-var staticNames = [...]struct {
-	name  string
-	index uint8
-}{
-	{"accept-charset", 15}, {"accept-encoding", 16}, {"accept-language", 17}, {"accept-ranges", 18}, {"accept", 19},
-	{"access-control-allow-origin", 20}, {"age", 21}, {"allow", 22}, {"authorization", 23}, {"cache-control", 24},
-	{"content-disposition", 25}, {"content-encoding", 26}, {"content-language", 27}, {"content-length", 28},
-	{"content-location", 29}, {"content-range", 30}, {"content-type", 31}, {"cookie", 32}, {"date", 33}, {"etag", 34},
-	{"expect", 35}, {"expires", 36}, {"from", 37}, {"host", 38}, {"if-match", 39}, {"if-modified-since", 40},
-	{"if-none-match", 41}, {"if-range", 42}, {"if-unmodified-since", 43}, {"last-modified", 44}, {"link", 45},
-	{"location", 46}, {"max-forwards", 47}, {"proxy-authenticate", 48}, {"proxy-authorization", 49}, {"range", 50},
-	{"referer", 51}, {"refresh", 52}, {"retry-after", 53}, {"server", 54}, {"set-cookie", 55},
-	{"strict-transport-security", 56}, {"transfer-encoding", 57}, {"user-agent", 58}, {"vary", 59}, {"via", 60},
-	{"www-authenticate", 61},
+var staticNames = [...]string{
+	15: "accept-charset", "accept-encoding", "accept-language", "accept-ranges", "accept",
+	"access-control-allow-origin", "age", "allow", "authorization", "cache-control", "content-disposition",
+	"content-encoding", "content-language", "content-length", "content-location", "content-range", "content-type",
+	"cookie", "date", "etag", "expect", "expires", "from", "host", "if-match", "if-modified-since", "if-none-match",
+	"if-range", "if-unmodified-since", "last-modified", "link", "location", "max-forwards", "proxy-authenticate",
+	"proxy-authorization", "range", "referer", "refresh", "retry-after", "server", "set-cookie",
+	"strict-transport-security", "transfer-encoding", "user-agent", "vary", "via", "www-authenticate",
 }
 
 // Indices of HPACK's static table.
@@ -48,8 +43,10 @@ const (
 // nameSlots finds the only name of staticNames that a name can be. A test
 // holds that no two share a slot.
 var nameSlots = func() (slots [256]uint8) {
-	for i := range staticNames {
-		slots[nameSlot(staticNames[i].name)] = uint8(i) + 1
+	for i, name := range staticNames {
+		if name != "" {
+			slots[nameSlot(name)] = uint8(i)
+		}
 	}
 	return slots
 }()
@@ -65,13 +62,8 @@ func staticIndex(name string) uint8 {
 	if len(name) < 2 {
 		return 0
 	}
-	i := nameSlots[nameSlot(name)]
-	if i == 0 {
-		return 0
-	}
-	known := &staticNames[i-1]
-	if known.name == name || exchange.EqualFold(known.name, name) {
-		return known.index
+	if i := nameSlots[nameSlot(name)]; staticNames[i] == name || exchange.EqualFold(staticNames[i], name) {
+		return i
 	}
 	return 0
 }
@@ -140,23 +132,13 @@ func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) 
 	return out, hasDate
 }
 
+// staticStatuses are the statuses in the static table, from indexStatus200 on.
+var staticStatuses = [...]int{200, 204, 206, 304, 400, 404, 500}
+
 // appendStatus writes ":status".
 func appendStatus(out []byte, status int) []byte {
-	switch status {
-	case 200:
-		return appendIndexed(out, indexStatus200)
-	case 204:
-		return appendIndexed(out, indexStatus200+1)
-	case 206:
-		return appendIndexed(out, indexStatus200+2)
-	case 304:
-		return appendIndexed(out, indexStatus200+3)
-	case 400:
-		return appendIndexed(out, indexStatus200+4)
-	case 404:
-		return appendIndexed(out, indexStatus200+5)
-	case 500:
-		return appendIndexed(out, indexStatus200+6)
+	if i := slices.Index(staticStatuses[:], status); i >= 0 {
+		return appendIndexed(out, indexStatus200+byte(i))
 	}
 	return append(out, indexStatus200, 3, byte('0'+status/100), byte('0'+status/10%10), byte('0'+status%10))
 }

@@ -42,6 +42,36 @@ func parseFrameHeader(b []byte) frameHeader {
 	}
 }
 
+// check returns the connection error for a stream ID or a length that the frame's type does
+// not allow: RFC 9113, section 6.
+func (h frameHeader) check() *fault {
+	var badStream, badLength bool
+	switch h.kind {
+	case http2.FrameData, http2.FrameHeaders, http2.FramePriority:
+		badStream = h.stream == 0
+	case http2.FrameRSTStream:
+		badStream, badLength = h.stream == 0, h.length != 4
+	case http2.FrameSettings:
+		badStream, badLength = h.stream != 0, h.length%6 != 0 || h.length > 0 && h.flags.Has(http2.FlagSettingsAck)
+	case http2.FramePing:
+		badStream, badLength = h.stream != 0, h.length != 8
+	case http2.FrameGoAway:
+		badStream, badLength = h.stream != 0, h.length < 8
+	case http2.FrameWindowUpdate:
+		badLength = h.length != 4
+	case http2.FramePushPromise:
+		return faultFrame // clients cannot push, and Transport has disabled it
+	default:
+	}
+	switch {
+	case badStream:
+		return faultFrame
+	case badLength:
+		return faultFrameSize
+	}
+	return nil
+}
+
 func appendFrameHeader(out []byte, length int, kind http2.FrameType, flags http2.Flags, stream uint32) []byte {
 	return append(out, byte(length>>16), byte(length>>8), byte(length), byte(kind), byte(flags),
 		byte(stream>>24), byte(stream>>16), byte(stream>>8), byte(stream))

@@ -65,58 +65,79 @@ type link struct {
 	// window is the largest flow-control window of a stream, in bytes.
 	window int64
 
-	// The reader's own.
-	in      *codec.Buffer // nil while the connection is quiet
-	one     [1]byte       // read buffer of a quiet connection
+	readState
+
+	// writeUntil is the deadline of the write in progress. readUntil is the deadline for the
+	// rest of a frame or header section.
+	writeUntil, readUntil atomic.Int64
+	heard                 atomic.Int64 // engine time at which bytes last arrived
+	holds                 atomic.Bool  // the reader has a buffer
+
+	mu      sync.Mutex // guards all fields below
+	flushed *sync.Cond // broadcast when a flush ends, and when a server's last handler ends
+	writeQueue
+	streamTable
+	flowControl
+	lifecycle
+	budget budget
+	peer   peerSettings
+}
+
+// readState belongs to the goroutine that reads a connection.
+type readState struct {
+	in      *codec.Buffer // nil while the connection is idle
+	one     [1]byte       // read buffer of an idle connection
 	dec     *hpack.Decoder
 	block   block
 	partial partialHeader
-	settled bool // the peer's first SETTINGS have come; written with mu held, so that others can read it
+	settled bool // written with mu held, so that other goroutines can read it
+}
 
-	// writeUntil and readUntil are the engine's times at which a write, or
-	// the rest of a frame or a header section, must have come to its end;
-	// 0 is never.
-	writeUntil, readUntil atomic.Int64
-	heard                 atomic.Int64 // the engine's time of the last bytes received
-	holds                 atomic.Bool  // the reader has a buffer
+// writeQueue holds the frames that wait to be written.
+type writeQueue struct {
+	out      []byte
+	outHome  *codec.Buffer // the pooled memory of out, unless out had to grow
+	queued   int64         // total bytes appended to out
+	taken    int64         // total bytes whose write has started
+	control  int           // frames in out that the reader has queued
+	flushing bool          // a goroutine is writing the queue, or is about to
+	broken   bool          // nothing can be written any more
+}
 
-	mu          sync.Mutex
-	out         []byte        // mu; what is to be written
-	outHome     *codec.Buffer // mu; the pooled buffer of out, unless out had to grow
-	queued      int64         // mu; bytes ever appended to out
-	taken       int64         // mu; of queued, the bytes whose write has begun
-	control     int           // mu; frames in out that the reader has queued
-	flushing    bool          // mu; a goroutine writes the queue, or is about to
-	flusher     flusher       // the job that writes the queue on a worker
-	flushed     *sync.Cond    // mu; flushing has become false
-	broken      bool          // mu; nothing can be written any more
-	err         error         // mu; why the connection is over
-	errReported bool          // mu; an exchange has returned err
-	wasIdle     bool          // mu; it has been without streams after it had some
-	responded   bool          // mu; a response has come since it was last without streams
-	closedIdle  bool          // mu; it ended after an idle time, before another response came
+// streamTable tracks a connection's streams.
+type streamTable struct {
+	streams    map[uint32]*stream
+	active     int // streams that count against opts.streams
+	closed     closedRing
+	peerMax    uint32 // the highest stream that the peer has opened
+	nextID     uint32 // the next stream to open
+	quietSince int64  // engine time at which the last stream ended; 0 while there are streams
+}
 
-	streams    map[uint32]*stream // mu
-	active     int                // mu; of them, those that count against opts.streams
-	blocked    []*stream          // mu; wait for the connection's window or for room in out: first come, first served
-	bodySent   int64              // mu; bytes of bodies ever queued
-	bodySwept  int64              // mu; bodySent when the waits of blocked streams last began again
-	closed     closedRing         // mu
-	peerMax    uint32             // mu; the highest stream the peer has opened
-	nextID     uint32             // mu; the next stream to open
-	sendWindow int64              // mu; bytes that may be sent
-	share      share              // mu; how streams share sendWindow
-	recvWindow int64              // mu; bytes that the peer may send
-	early      int64              // mu; bytes that the peer may send on a stream beyond startWindow until it knows the settings
-	credit     int64              // mu; bytes to be given back to recvWindow
-	budget     budget             // mu
-	peer       peerSettings       // mu
-	quietSince int64              // mu; the engine's time since which there is no stream, 0 while there are some
-	shrink     bool               // mu; the reader is to release its buffer
-	ending     bool               // mu; the reader is to end
-	gone       bool               // mu; the peer takes no more streams
-	drainUntil int64              // mu; the engine's time of the second GOAWAY, 0 when none is to come
-	pinged     int64              // mu; the engine's time of a PING that is not answered yet, or 0
+// flowControl holds a connection's windows and the streams that wait to send.
+type flowControl struct {
+	blocked    []*stream // wait for sendWindow or for room in the write queue, oldest first
+	bodySent   int64     // total body bytes queued
+	bodySwept  int64     // bodySent when the timeouts of blocked streams last restarted
+	sendWindow int64     // bytes that may be sent
+	share      share
+	recvWindow int64 // bytes that the peer may send
+	early      int64 // bytes per stream that the peer may send beyond startWindow until it has the settings
+	credit     int64 // bytes to return to recvWindow
+}
+
+// lifecycle records whether and why a connection is idle, draining or closed.
+type lifecycle struct {
+	err         error // why the connection has ended
+	errReported bool  // an exchange has returned err
+	wasIdle     bool  // it has had streams, and then none
+	responded   bool  // a response has arrived since it was last idle
+	closedIdle  bool  // it ended after being idle, before another response arrived
+	shrink      bool  // the reader must release its buffer
+	ending      bool  // the reader must exit
+	gone        bool  // the peer accepts no more streams
+	drainUntil  int64 // engine time for the second GOAWAY, or 0
+	pinged      int64 // engine time of the unanswered PING, or 0
 }
 
 // partialHeader is a header section that has begun.
@@ -163,7 +184,6 @@ func (l *link) init(nc net.Conn, eng *codec.Engine, side side, opts *linkOptions
 	// A header section of up to twice the limit is answered with 431. A larger one
 	// ends the connection.
 	l.dec.SetMaxStringLength(2 * opts.headerBytes)
-	l.flusher.l = l
 	l.flushed = sync.NewCond(&l.mu)
 	l.streams = make(map[uint32]*stream)
 	l.sendWindow, l.recvWindow = defaultWindow, l.connWindow()
@@ -224,11 +244,8 @@ func (l *link) read() (err error) {
 func (l *link) fill() error {
 	if l.in == nil {
 		n, err := l.readInto(l.one[:])
-		if err != nil {
-			return err
-		}
 		if n == 0 {
-			return nil
+			return err
 		}
 		l.in = l.eng.GetBuffer(codec.BufferIO)
 		l.holds.Store(true)

@@ -75,33 +75,38 @@ func (l *link) frame(h frameHeader, p []byte) *fault {
 	if !l.settled && (h.kind != http2.FrameSettings || h.flags.Has(http2.FlagSettingsAck)) {
 		return &fault{http2.ErrCodeProtocol, codec.ReasonPreface}
 	}
+	if bad := h.check(); bad != nil {
+		return bad
+	}
+	switch h.kind {
+	case http2.FrameHeaders:
+		return l.headersFrame(h, p)
+	case http2.FrameContinuation:
+		if !l.partial.active {
+			return faultFrame
+		}
+		return l.fragment(h, p)
+	case http2.FrameGoAway:
+		l.side.goAway(binary.BigEndian.Uint32(p)&maxStreamID, http2.ErrCode(binary.BigEndian.Uint32(p[4:])))
+	default:
+	}
+	// The methods for all other frames need mu.
+	l.mu.Lock()
+	defer l.unlock()
 	switch h.kind {
 	case http2.FrameData:
 		return l.dataFrame(h, p)
-	case http2.FrameHeaders:
-		return l.headersFrame(h, p)
 	case http2.FramePriority:
 		return l.priorityFrame(h, p)
 	case http2.FrameRSTStream:
 		return l.resetFrame(h, p)
 	case http2.FrameSettings:
 		return l.settingsFrame(h, p)
-	case http2.FramePushPromise:
-		return faultFrame // clients cannot push, and Transport has disabled it
 	case http2.FramePing:
 		return l.pingFrame(h, p)
-	case http2.FrameGoAway:
-		return l.goAwayFrame(h, p)
 	case http2.FrameWindowUpdate:
 		return l.windowFrame(h, p)
-	case http2.FrameContinuation:
-		if !l.partial.active {
-			return faultFrame
-		}
-		return l.fragment(h, p)
-	default:
-		l.mu.Lock()
-		defer l.unlock()
+	default: // GOAWAY and unknown frames
 		return l.spend(1)
 	}
 }
@@ -147,15 +152,10 @@ func (l *link) refuse(id uint32, code http2.ErrCode, reason codec.Reason) *fault
 }
 
 func (l *link) dataFrame(h frameHeader, p []byte) *fault {
-	if h.stream == 0 {
-		return faultFrame
-	}
 	data, bad := unpad(h, p)
 	if bad != nil {
 		return bad
 	}
-	l.mu.Lock()
-	defer l.unlock()
 	size, end := int64(len(p)), h.flags.Has(http2.FlagDataEndStream)
 	if l.recvWindow -= size; l.recvWindow < 0 {
 		return faultFlow
@@ -166,41 +166,34 @@ func (l *link) dataFrame(h frameHeader, p []byte) *fault {
 		}
 	}
 	st := l.streams[h.stream]
-	if st == nil {
-		if l.idle(h.stream) {
-			return faultFrame
-		}
+	discard := func(code http2.ErrCode, reason codec.Reason) *fault {
 		l.giveBack(size)
-		if l.closed.find(h.stream) == closedByUs {
-			return l.spend(0)
-		}
-		return l.refuse(h.stream, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
+		return l.refuse(h.stream, code, reason)
 	}
-	if st.peerEnded || st.reset == closedByPeer {
+	switch {
+	case st == nil && l.idle(h.stream):
+		return faultFrame
+	case st == nil && l.closed.find(h.stream) == closedByUs:
 		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
-	}
-	if st.err != nil {
+		return l.spend(0)
+	case st == nil || st.peerEnded || st.reset == closedByPeer:
+		return discard(http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
+	case st.err != nil:
 		l.giveBack(size)
 		return nil
-	}
-	if !st.headed {
-		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonFrame)
+	case !st.headed:
+		return discard(http2.ErrCodeProtocol, codec.ReasonFrame)
 	}
 	if st.recvWindow -= size; st.recvWindow < 0 && size > 0 {
-		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeFlowControl, codec.ReasonFlowControl)
+		return discard(http2.ErrCodeFlowControl, codec.ReasonFlowControl)
 	}
 	if st.left >= 0 {
 		if st.left -= int64(len(data)); st.left < 0 || (end && st.left > 0) {
-			l.giveBack(size)
-			return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonContentLength)
+			return discard(http2.ErrCodeProtocol, codec.ReasonContentLength)
 		}
 	}
 	if l.holdsTooMuch() {
-		l.giveBack(size)
-		return l.refuse(h.stream, http2.ErrCodeEnhanceYourCalm, codec.ReasonMemory)
+		return discard(http2.ErrCodeEnhanceYourCalm, codec.ReasonMemory)
 	}
 	st.store(data)
 	st.giveBack(size - int64(len(data)))
@@ -228,9 +221,6 @@ func (st *stream) endReceived() {
 }
 
 func (l *link) headersFrame(h frameHeader, p []byte) *fault {
-	if h.stream == 0 {
-		return faultFrame
-	}
 	p, bad := unpad(h, p)
 	if bad != nil {
 		return bad
@@ -280,11 +270,6 @@ func badBlock(err error) *fault {
 }
 
 func (l *link) priorityFrame(h frameHeader, p []byte) *fault {
-	if h.stream == 0 {
-		return faultFrame
-	}
-	l.mu.Lock()
-	defer l.unlock()
 	if bad := l.spend(1); bad != nil {
 		return bad
 	}
@@ -298,15 +283,7 @@ func (l *link) priorityFrame(h frameHeader, p []byte) *fault {
 }
 
 func (l *link) resetFrame(h frameHeader, p []byte) *fault {
-	switch {
-	case h.stream == 0:
-		return faultFrame
-	case len(p) != 4:
-		return faultFrameSize
-	}
 	code := http2.ErrCode(binary.BigEndian.Uint32(p))
-	l.mu.Lock()
-	defer l.unlock()
 	st := l.streams[h.stream]
 	if st == nil {
 		if l.idle(h.stream) {
@@ -335,12 +312,7 @@ func (l *link) resetFrame(h frameHeader, p []byte) *fault {
 }
 
 func (l *link) windowFrame(h frameHeader, p []byte) *fault {
-	if len(p) != 4 {
-		return faultFrameSize
-	}
 	n := int64(binary.BigEndian.Uint32(p) & maxStreamID)
-	l.mu.Lock()
-	defer l.unlock()
 	if bad := l.spendUpdate(); bad != nil {
 		return bad
 	}
@@ -369,17 +341,4 @@ func (l *link) windowFrame(h frameHeader, p []byte) *fault {
 	}
 	wake(st.writable)
 	return nil
-}
-
-func (l *link) goAwayFrame(h frameHeader, p []byte) *fault {
-	switch {
-	case h.stream != 0:
-		return faultFrame
-	case len(p) < 8:
-		return faultFrameSize
-	}
-	l.side.goAway(binary.BigEndian.Uint32(p)&maxStreamID, http2.ErrCode(binary.BigEndian.Uint32(p[4:])))
-	l.mu.Lock()
-	defer l.unlock()
-	return l.spend(1)
 }

@@ -79,7 +79,7 @@ func (l *link) flush() {
 	}
 	if len(l.out) > 0 && !l.broken {
 		// Others have queued more meanwhile: a worker writes that.
-		l.eng.Go(&l.flusher)
+		l.eng.Go(l)
 		return
 	}
 	l.stopFlushing()
@@ -90,17 +90,12 @@ func (l *link) flush() {
 func (l *link) flushElsewhere() {
 	if !l.flushing && len(l.out) > 0 && !l.broken {
 		l.flushing = true
-		l.eng.Go(&l.flusher)
+		l.eng.Go(l)
 	}
 }
 
-// flusher writes until nothing is queued.
-type flusher struct{ l *link }
-
-var _ codec.Job = (*flusher)(nil)
-
-func (f *flusher) Run() {
-	l := f.l
+// Run implements [codec.Job]. It writes until the queue is empty.
+func (l *link) Run() {
 	l.mu.Lock()
 	defer l.unlock()
 	for len(l.out) > 0 && !l.broken {
@@ -113,14 +108,10 @@ func (f *flusher) Run() {
 func (l *link) stopFlushing() {
 	l.flushing = false
 	if l.broken {
-		l.dropOut()
+		l.freeOut(l.out, l.outHome)
+		l.out, l.outHome = nil, nil
 	}
 	l.flushed.Broadcast()
-}
-
-func (l *link) dropOut() {
-	l.freeOut(l.out, l.outHome)
-	l.out, l.outHome = nil, nil
 }
 
 // freeOut gives a queue's buffer back; one that had to grow is left to the

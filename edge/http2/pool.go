@@ -84,16 +84,14 @@ func (t *Transport) wait(w *queuedExchange, x *exchange.Exchange, gone cancelSig
 		if last {
 			timeout = time.Until(x.Deadline)
 		}
-		timer := time.NewTimer(timeout)
 		select {
 		case <-w.ready:
 		case <-gone:
-		case <-timer.C:
+		case <-time.After(timeout):
 			if !last && t.someUnsettled() {
 				continue
 			}
 		}
-		timer.Stop()
 		return
 	}
 }
@@ -209,12 +207,10 @@ func (t *Transport) connect(w *queuedExchange) {
 	t.sockets++
 	t.connecting++
 	t.failureReported = false
-	t.dials.Add(1)
-	go t.dial(w)
+	t.dials.Go(func() { t.dial(w) })
 }
 
 func (t *Transport) dial(w *queuedExchange) {
-	defer t.dials.Done()
 	var nc net.Conn
 	failure := &exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultGateway, Err: exchange.ErrPanicked}
 	t.eng.OnPanic.Do(func() {

@@ -35,12 +35,7 @@ func (ss *serverStream) respond() *exchange.Error {
 	if !hasDate {
 		out = appendNamed(out, indexDate, ss.conn.eng.Date())
 	}
-	switch {
-	case body != nil:
-		if resp.ContentLength >= 0 {
-			out = appendContentLength(out, resp.ContentLength)
-		}
-	case resp.ContentLength > 0 && resp.Status != 204:
+	if resp.ContentLength == 0 && body != nil || resp.ContentLength > 0 && resp.Status != 204 {
 		out = appendContentLength(out, resp.ContentLength)
 	}
 	ss.encoded = out

@@ -27,16 +27,12 @@ type serverConn struct {
 	ready []*serverStream
 	now   time.Time // of these frames
 
-	draining bool          // mu; the first GOAWAY is sent
-	closing  bool          // mu; the last is: the connection ends after its streams
-	working  int           // mu; handlers that are not done
-	idle     chan struct{} // mu; closed when working is 0, if somebody waits
+	draining bool // mu; the first GOAWAY is sent
+	closing  bool // mu; the last is: the connection ends after its streams
+	working  int  // mu; handlers that are not done
 }
 
-var (
-	_ side            = (*serverConn)(nil)
-	_ codec.Sweepable = (*serverConn)(nil)
-)
+var _ side = (*serverConn)(nil)
 
 func newServerConn(s *Server, nc net.Conn, info exchange.Conn) *serverConn {
 	c := &serverConn{srv: s, info: info}
@@ -61,20 +57,11 @@ func (c *serverConn) serve() {
 	c.dropReady()
 	c.cancelAll()
 	c.goodbye(err)
-	<-c.workersDone()
-}
-
-// workersDone returns a channel that is closed once all handlers are done.
-func (c *serverConn) workersDone() <-chan struct{} {
 	c.mu.Lock()
 	defer c.unlock()
-	idle := make(chan struct{})
-	if c.working == 0 {
-		close(idle)
-	} else {
-		c.idle = idle
+	for c.working > 0 {
+		c.flushed.Wait()
 	}
-	return idle
 }
 
 // readPreface reads what a client's connection begins with.
@@ -171,10 +158,8 @@ func (c *serverConn) maybeEnd() {
 func (c *serverConn) workerDone() {
 	c.mu.Lock()
 	defer c.unlock()
-	c.working--
-	if c.working == 0 && c.idle != nil {
-		close(c.idle)
-		c.idle = nil
+	if c.working--; c.working == 0 {
+		c.flushed.Broadcast()
 	}
 }
 

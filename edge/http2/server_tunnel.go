@@ -38,12 +38,7 @@ var _ tunnel.Client = tunnelClient{}
 func (t tunnelClient) Read(idle time.Duration) ([]byte, error) { return t.ss.pull(idle, 0) }
 
 // Write implements [tunnel.Client].
-func (t tunnelClient) Write(p []byte, idle time.Duration) (int, error) {
-	if err := t.ss.send(p, false, true, idle); err != nil {
-		return 0, err
-	}
-	return len(p), nil
-}
+func (t tunnelClient) Write(p []byte, idle time.Duration) (int, error) { return t.ss.write(p, idle) }
 
 // CloseWrite implements [tunnel.Client].
 func (t tunnelClient) CloseWrite(idle time.Duration) error { return t.ss.send(nil, true, true, idle) }
@@ -52,9 +47,4 @@ func (t tunnelClient) CloseWrite(idle time.Duration) error { return t.ss.send(ni
 func (t tunnelClient) StopReads() { t.ss.stopPulls(true) }
 
 // Interrupt implements [tunnel.Client].
-func (t tunnelClient) Interrupt(err error) {
-	l := t.ss.l
-	l.mu.Lock()
-	defer l.unlock()
-	t.ss.fail(err)
-}
+func (t tunnelClient) Interrupt(err error) { t.ss.interrupt(err) }

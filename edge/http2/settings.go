@@ -8,19 +8,10 @@ import (
 
 // settingsFrame takes the peer's settings: RFC 9113, section 6.5.
 func (l *link) settingsFrame(h frameHeader, p []byte) *fault {
-	ack := h.flags.Has(http2.FlagSettingsAck)
-	switch {
-	case h.stream != 0:
-		return faultFrame
-	case len(p)%6 != 0 || (ack && len(p) > 0):
-		return faultFrameSize
-	}
-	l.mu.Lock()
-	defer l.unlock()
 	if bad := l.spend(1 + len(p)/60); bad != nil {
 		return bad
 	}
-	if ack {
+	if h.flags.Has(http2.FlagSettingsAck) {
 		for _, st := range l.streams {
 			st.recvWindow -= l.early // below 0 if it has been used: RFC 9113, section 6.9.2
 		}
@@ -83,15 +74,7 @@ var (
 )
 
 func (l *link) pingFrame(h frameHeader, p []byte) *fault {
-	switch {
-	case h.stream != 0:
-		return faultFrame
-	case len(p) != 8:
-		return faultFrameSize
-	}
 	data := [8]byte(p)
-	l.mu.Lock()
-	defer l.unlock()
 	if !h.flags.Has(http2.FlagPingAck) {
 		if bad := l.spend(1); bad != nil {
 			return bad

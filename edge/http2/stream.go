@@ -1,6 +1,7 @@
 package http2
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -45,6 +46,15 @@ type streamState struct {
 	x     *exchange.Exchange // a server's: what a reset cancels; nil while no handler has it
 	holds int                // cancellations of x in progress
 
+	err     error // why nothing more is received or sent
+	reset   closedHow
+	counted bool // it counts against the stream limit
+	receiveState
+	sendState
+}
+
+// receiveState is the receiving half of a stream.
+type receiveState struct {
 	headed     bool  // its first header section has come; DATA may come only after that
 	pulled     bool  // the first piece has begun to be pulled
 	drained    bool  // the puller's own; the last piece was pulled, and the end had come by then
@@ -58,19 +68,18 @@ type streamState struct {
 	pullIdle   time.Duration // how long a pull may wait
 	pullUntil  int64         // the engine's time at which it fails whatever happens
 	late       bool          // readUntil has passed
+}
 
+// sendState is the sending half of a stream.
+type sendState struct {
 	answered   bool          // a server's: the response has begun
 	sendWindow int64         // bytes that may be sent; negative if the peer has made it smaller than what was sent
 	ended      bool          // everything was sent
 	blocked    bool          // it is in link.blocked
 	heading    bool          // what it waits to send is a header section, which needs no window
-	counted    bool          // it counts against the limit of streams
 	idle       time.Duration // how long a write may go without progress
 	writeUntil int64         // the engine's time at which a write in progress fails
 	waitsFrom  int64         // link.bodySent when that wait began
-
-	err   error // why nothing more is received or sent
-	reset closedHow
 }
 
 func (st *stream) init() {
@@ -79,7 +88,7 @@ func (st *stream) init() {
 
 // begin makes the stream ready for its use on l.
 func (st *stream) begin(l *link) {
-	st.l, st.streamState = l, streamState{left: -1}
+	st.l, st.streamState = l, streamState{receiveState: receiveState{left: -1}}
 	st.trailer.Reset()
 }
 
@@ -169,11 +178,7 @@ func (st *stream) remove() {
 		l.quietSince = l.eng.Now()
 		l.wasIdle, l.responded = true, false
 	}
-	how := st.reset
-	if how == closedLong {
-		how = closedBoth
-	}
-	l.closed.add(st.id, how)
+	l.closed.add(st.id, cmp.Or(st.reset, closedBoth))
 	st.unblock()
 	if st.reset != closedByPeer { // else resetByPeer has done so
 		l.giveBack(st.unpulled())
@@ -331,4 +336,19 @@ func (st *stream) endSent() {
 	if st.peerEnded {
 		st.uncount()
 	}
+}
+
+// interrupt ends both directions with err.
+func (st *stream) interrupt(err error) {
+	st.l.mu.Lock()
+	defer st.l.unlock()
+	st.fail(err)
+}
+
+// write sends and flushes the bytes of a tunnel.
+func (st *stream) write(p []byte, idle time.Duration) (int, error) {
+	if err := st.send(p, false, true, idle); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }

@@ -2,6 +2,7 @@ package http2
 
 import (
 	"io"
+	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/codec"
@@ -132,9 +133,7 @@ func (st *stream) freeFirst() {
 		return
 	}
 	st.l.eng.PutBuffer(b)
-	n := copy(st.pieces, st.pieces[1:])
-	st.pieces[n] = nil
-	st.pieces = st.pieces[:n]
+	st.pieces = slices.Delete(st.pieces, 0, 1)
 }
 
 // giveBack lets the peer send n bytes more on this stream and the connection.

@@ -143,9 +143,13 @@ func (t *Transport) RoundTrip(x *exchange.Exchange) error {
 		if failure != nil {
 			return failure
 		}
-		failure = t.newCall(c, x).start()
-		if failure == nil || n == maxRepeats || failure.Wrote || failure.Fault != exchange.FaultUpstream || failure.Timeout {
-			return failure.ErrorOrNil()
+		call := t.newCall(c, x)
+		if failure = call.roundTrip(); failure == nil {
+			return nil
+		}
+		call.finish()
+		if n == maxRepeats || failure.Wrote || failure.Fault != exchange.FaultUpstream || failure.Timeout {
+			return failure
 		}
 	}
 }

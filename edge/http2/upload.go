@@ -32,15 +32,8 @@ type upload struct {
 
 var _ codec.Job = (*upload)(nil)
 
+// start runs the upload on a worker. mu is held.
 func (u *upload) start() {
-	l := u.call.l
-	l.mu.Lock()
-	defer l.unlock()
-	u.startLocked()
-}
-
-// startLocked is start with mu held.
-func (u *upload) startLocked() {
 	u.active, u.done = true, make(chan struct{})
 	u.call.l.eng.Go(u)
 }
@@ -84,9 +77,8 @@ func (u *upload) send() error {
 	call := u.call
 	req := &call.x.Request
 	left, idle := req.ContentLength, call.writeIdle()
-	var whole firstPiece
-	if whole.take(req); whole.whole {
-		return call.sendWhole(whole.data, idle)
+	if data, whole := bufferedBody(req); whole {
+		return call.sendLast(data, idle) // it is not pulled, so it can be sent again, even after a 503
 	}
 	call.kept = call.kept[:0]
 	u.keeps = true
@@ -119,24 +111,15 @@ func (u *upload) send() error {
 		return &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultGateway, Wrote: true, Err: codec.ErrBodyLength}
 	}
 	u.whole = u.keeps && req.Body.Trailer() == nil
-	if trailer := call.trailerOf(req); trailer != nil {
-		return call.sendTrailer(trailer)
-	}
-	return call.send(nil, true, true, idle)
+	return call.sendLast(nil, idle)
 }
 
-// sendWhole sends a body that is there completely. It is not pulled, so that it can be
-// sent again, also after an answer such as 503.
-func (call *upstreamRequest) sendWhole(data []byte, idle time.Duration) error {
+// sendLast sends the last piece of the body and the trailers, and ends the request.
+func (call *upstreamRequest) sendLast(data []byte, idle time.Duration) error {
 	trailer := call.trailerOf(&call.x.Request)
 	if err := call.send(data, trailer == nil, true, idle); err != nil || trailer == nil {
 		return err
 	}
-	return call.sendTrailer(trailer)
-}
-
-// sendTrailer ends the request with a trailer section.
-func (call *upstreamRequest) sendTrailer(trailer *exchange.Fields) error {
 	call.encoded, _ = appendFields(call.encoded[:0], trailer)
 	l := call.l
 	l.mu.Lock()
