@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/grayfed/grayfed/edge/http1"
+	"github.com/grayfed/grayfed/edge/codec"
 )
 
 // newMetrics returns a registry for one edge, since several edges may run in one process.
@@ -35,14 +35,14 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("grayfed_config_valid", "1 while the newest documents and edge.yaml are valid, 0 while the edge keeps previous ones.", oneIf[e.config.Valid()], nil)
 	gauge("grayfed_config_info", "Always 1; the label is the hash of the active documents.", 1, labels{"hash": e.config.Documents().Hash})
 	for protocol, s := range e.data.codecStats() {
-		for state, n := range map[string]int{"idle": s.idle, "active": s.active} {
+		for state, n := range map[string]int{"idle": s.Idle, "active": s.Active} {
 			gauge("grayfed_client_connections", "Open client connections.", n, labels{"protocol": protocol, "state": state})
 		}
-		gauge("grayfed_client_tunnels", "Open tunnels, each an HTTP/1 connection or an HTTP/2 stream.", s.tunnels, labels{"protocol": protocol})
-		counter("grayfed_client_connections_ended_total", "Client connections that have ended.", uint64(s.ended), labels{"protocol": protocol})
-		for reason, n := range s.rejected {
+		gauge("grayfed_client_tunnels", "Open tunnels, each an HTTP/1 connection or an HTTP/2 stream.", s.Tunnels, labels{"protocol": protocol})
+		counter("grayfed_client_connections_ended_total", "Client connections that have ended.", uint64(s.Ended), labels{"protocol": protocol})
+		for reason, n := range s.Rejected {
 			counter("grayfed_client_messages_rejected_total", "Requests, streams and connections that were rejected as malformed.", uint64(n),
-				labels{"protocol": protocol, "reason": reason})
+				labels{"protocol": protocol, "reason": reason.String()})
 		}
 	}
 	for n, listener := range e.bootstrap.DataListeners() {
@@ -53,29 +53,17 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// codecStats are the summed statistics of one protocol's codecs.
-type codecStats struct {
-	idle, active, tunnels int
-	ended                 int64
-	rejected              map[string]int64 // by reason
-}
-
-func (d *dataListeners) codecStats() map[string]codecStats {
-	one := codecStats{rejected: make(map[string]int64)}
-	for _, codec := range append([]*http1.Server{d.codec1}, d.redirects...) {
-		s := codec.Stats()
-		one.idle += s.Idle
-		one.active += s.Active
-		one.tunnels += s.Tunnels
-		one.ended += s.Ended
+func (d *dataListeners) codecStats() map[string]codec.ServerStats {
+	one := d.codec1.Stats()
+	for _, server := range d.redirects {
+		s := server.Stats()
+		one.Idle += s.Idle
+		one.Active += s.Active
+		one.Tunnels += s.Tunnels
+		one.Ended += s.Ended
 		for reason, n := range s.Rejected {
-			one.rejected[reason.String()] += n
+			one.Rejected[reason] += n
 		}
 	}
-	s := d.codec2.Stats()
-	two := codecStats{idle: s.Idle, active: s.Active, tunnels: s.Tunnels, ended: s.Ended, rejected: make(map[string]int64)}
-	for reason, n := range s.Rejected {
-		two.rejected[reason.String()] = n
-	}
-	return map[string]codecStats{"http/1": one, "http/2": two}
+	return map[string]codec.ServerStats{"http/1": one, "http/2": d.codec2.Stats()}
 }
