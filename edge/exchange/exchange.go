@@ -112,9 +112,9 @@ func Bodyless(method string, status int) bool {
 	return status < 200 || status == 204 || status == 304 || method == "HEAD"
 }
 
-// ReadsOn reports whether the endpoint may still read the request's body: it has
+// MayReadRequest reports whether the endpoint may still read the request's body: it has
 // accepted the request, and its response has not ended.
-func (r *Response) ReadsOn() bool {
+func (r *Response) MayReadRequest() bool {
 	if r.Status >= 300 || r.Body == nil {
 		return false
 	}

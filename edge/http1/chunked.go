@@ -29,7 +29,7 @@ func (in *inbound) nextChunked() ([]byte, error) {
 			return nil, io.EOF
 		case more:
 			if err := in.fill(); err != nil {
-				return nil, unexpected(err)
+				return nil, unexpectedEOF(err)
 			}
 		}
 	}
@@ -127,8 +127,8 @@ func (in *inbound) decodeTrailer(b []byte) (piece []byte, more bool, reason code
 		return nil, false, codec.ReasonNone
 	}
 	in.trailer.Reset()
-	in.trailers.reset()
-	n, reason := parseFields(b, 0, &in.trailer, &in.trailers, maxTrailerFields)
+	in.trailerHead.reset()
+	n, reason := parseFields(b, 0, &in.trailer, &in.trailerHead, maxTrailerFields)
 	if reason == codec.ReasonTooManyFields || n > maxTrailer || (n == needMore && len(b) > maxTrailer) {
 		return nil, false, codec.ReasonTrailer
 	}

@@ -94,8 +94,8 @@ func appendLastChunk(out []byte, trailer *exchange.Fields) []byte {
 	return appendSection(append(out, "0\r\n"...), trailer)
 }
 
-// chunkFrame is the most that frames a chunk and ends a body without trailers.
-const chunkFrame = 16 + len("\r\n\r\n0\r\n\r\n")
+// chunkOverhead is the most that frames a chunk and ends a body without trailers.
+const chunkOverhead = 16 + len("\r\n\r\n0\r\n\r\n")
 
 // appendPiece writes a piece of a body, as a chunk if the body is chunked.
 func appendPiece(out []byte, kind bodyKind, piece []byte) []byte {

@@ -65,7 +65,7 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 		}
 		field := exchange.Field{Name: name, Value: view(b[from:to]), ID: exchange.LookupField(name), Valid: true}
 		if codec.IsHopByHop(field.ID) {
-			h.take(field)
+			h.addHopByHop(field)
 		} else {
 			f.Append(field)
 		}
@@ -106,16 +106,16 @@ func badLineEnd(b []byte, i int) codec.Reason {
 	}
 }
 
-// take notes a field that ends here. Faults are noted too and judged once all
+// addHopByHop notes a field that ends here. Faults are noted too and judged once all
 // fields are known, because what a fault is depends on the kind of message.
-func (h *head) take(field exchange.Field) {
+func (h *head) addHopByHop(field exchange.Field) {
 	value := field.Value
 	switch field.ID {
 	case exchange.FieldTransferEncoding:
 		h.codings++
 		h.badCoding = h.badCoding || !exchange.EqualFold(value, "chunked")
 	case exchange.FieldConnection:
-		h.takeConnection(value)
+		h.addConnection(value)
 	case exchange.FieldUpgrade:
 		h.upgradeFields++
 		h.upgrade = value
@@ -130,7 +130,7 @@ func (h *head) take(field exchange.Field) {
 	}
 }
 
-func (h *head) takeConnection(value string) {
+func (h *head) addConnection(value string) {
 	for rest := value; rest != ""; {
 		var option string
 		option, rest, _ = strings.Cut(rest, ",")
@@ -159,9 +159,9 @@ func (h *head) dropNamed(f *exchange.Fields) {
 	}
 }
 
-// framing checks what Content-Length and Transfer-Encoding say together; the
+// checkFraming checks what Content-Length and Transfer-Encoding say together; the
 // strictest reading of RFC 9112, section 6.3.
-func (h *head) framing(proto exchange.Proto) codec.Reason {
+func (h *head) checkFraming(proto exchange.Proto) codec.Reason {
 	switch {
 	case h.codings > 0 && h.Lengths > 0:
 		return codec.ReasonLengthAndEncoding
@@ -180,10 +180,10 @@ func (h *head) persistent(proto exchange.Proto) bool {
 	return !h.closes && (proto == exchange.HTTP11 || h.keepAlive)
 }
 
-// switchTo is the protocol that a message asks for or agrees to; empty for
+// upgradeProtocol is the protocol that a message asks for or agrees to; empty for
 // none. Only a single protocol name counts, and neither HTTP/2, whose frames
 // would pass unseen, nor TLS, whose ends would not be the intended ones.
-func (h *head) switchTo() string {
+func (h *head) upgradeProtocol() string {
 	if !h.upgrades || h.upgradeFields != 1 {
 		return ""
 	}

@@ -44,11 +44,11 @@ type inbound struct {
 	taken bool  // a piece was given out
 	left  int64 // of the body, or of the chunk
 	// pace and deadline bound each wait for bytes.
-	pace     codec.Pace
-	deadline int64
-	control  *readControl // ends or shortens these waits; may be nil
-	trailer  exchange.Fields
-	trailers head // framing fields in the trailer section, which are ignored
+	pace        codec.Pace
+	deadline    int64
+	control     *readControl // ends or shortens these waits; may be nil
+	trailer     exchange.Fields
+	trailerHead head // framing fields in the trailer section, which are ignored
 }
 
 // start makes the reader ready for a body that follows a head in buf[:r].
@@ -83,7 +83,7 @@ func (in *inbound) next() ([]byte, error) {
 				in.done = true
 				return nil, io.EOF
 			}
-			return nil, unexpected(err)
+			return nil, unexpectedEOF(err)
 		}
 	}
 	piece := in.buf[in.r:in.w]
@@ -102,8 +102,8 @@ func (in *inbound) waits() bool {
 	return len(in.ready) == 0 && !in.done && (in.r == in.w || in.kind == bodyChunked)
 }
 
-// unexpected marks the end of the connection within a body.
-func unexpected(err error) error {
+// unexpectedEOF marks the end of the connection within a body.
+func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -12,7 +12,7 @@ import (
 
 // respond writes the response. It reports whether the connection may carry
 // another request, and what went wrong within the response, if anything.
-func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchange.Error) {
+func (c *serverConn) respond(x *exchange.Exchange) (keepAlive bool, failure *exchange.Error) {
 	s := c.sess
 	req, resp := &x.Request, &x.Response
 	if resp.Status < 100 || resp.Status > 599 || (resp.Status < 200 && resp.Tunnel == nil) {
@@ -22,9 +22,9 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 	if resp.Tunnel != nil {
 		return false, c.serveTunnel(x)
 	}
-	again = s.head.persistent(req.Proto) && !resp.CloseConnection && !c.srv.Closing.Due(c.info.ID, c.eng.Now())
+	keepAlive = s.head.persistent(req.Proto) && !resp.CloseConnection && !c.srv.Closing.Due(c.info.ID, c.eng.Now())
 	if req.Body != nil {
-		again = s.body.respond(x) && again
+		keepAlive = s.body.startResponse(x) && keepAlive
 	}
 	kind, length := bodyNone, int64(0)
 	switch {
@@ -39,7 +39,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 	case req.Proto == exchange.HTTP11:
 		kind = bodyChunked
 	default:
-		kind, again = bodyUntilClose, false
+		kind, keepAlive = bodyUntilClose, false
 	}
 
 	out := append(s.takeOut(c.eng), statusLines[resp.Status]...)
@@ -54,7 +54,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 		out = appendContentLength(out, length)
 	}
 	switch {
-	case !again:
+	case !keepAlive:
 		out = append(out, "Connection: close\r\n"...)
 	case req.Proto == exchange.HTTP10:
 		out = append(out, "Connection: keep-alive\r\n"...)
@@ -66,9 +66,9 @@ func (c *serverConn) respond(x *exchange.Exchange) (again bool, failure *exchang
 		if failure == nil && resp.Body != nil {
 			_, _ = resp.Body.Next() // the endpoint may still be at work; the response is whole however that ends
 		}
-		return again, failure
+		return keepAlive, failure
 	}
-	return again, c.stream(x, kind)
+	return keepAlive, c.streamBody(x, kind)
 }
 
 // flush writes what is in the session's out buffer.
@@ -90,13 +90,13 @@ func (c *serverConn) writeFailed(err error) *exchange.Error {
 	return failure
 }
 
-// stream pulls the response's body and writes it, the first piece together
+// streamBody pulls the response's body and writes it, the first piece together
 // with the head.
-func (c *serverConn) stream(x *exchange.Exchange, kind bodyKind) *exchange.Error {
+func (c *serverConn) streamBody(x *exchange.Exchange, kind bodyKind) *exchange.Error {
 	s := c.sess
 	body, left := x.Response.Body, x.Response.ContentLength
 	piece, all := body.Buffered()
-	if kind != bodyLength && all && len(s.out)+len(piece)+chunkFrame < cap(s.out) {
+	if kind != bodyLength && all && len(s.out)+len(piece)+chunkOverhead < cap(s.out) {
 		c.put(x, kind, piece)
 		return c.endBody(x, kind)
 	}
@@ -121,7 +121,7 @@ func (c *serverConn) stream(x *exchange.Exchange, kind bodyKind) *exchange.Error
 				return &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultUpstream, Wrote: true, Err: codec.ErrBodyLength}
 			}
 		}
-		if len(s.out)+len(piece)+chunkFrame > cap(s.out) || (kind != bodyChunked && len(s.out) == 0) {
+		if len(s.out)+len(piece)+chunkOverhead > cap(s.out) || (kind != bodyChunked && len(s.out) == 0) {
 			x.ResponseBytes += int64(len(piece))
 			if err := c.writePiece(s.out, kind, piece, c.srv.Options.WriteTimeout); err != nil {
 				return c.writeFailed(err)
@@ -175,8 +175,8 @@ func (c *serverConn) WriteInterim(status int, header *exchange.Fields) error {
 	return c.flush().ErrorOrNil()
 }
 
-// refuse answers a request that no handler is to see, and ends the connection.
-func (c *serverConn) refuse(reason codec.Reason) {
+// reject answers a request that no handler is to see, and ends the connection.
+func (c *serverConn) reject(reason codec.Reason) {
 	c.srv.Rejected[reason].Add(1)
 	s := c.sess
 	status := reason.Status()

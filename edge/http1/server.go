@@ -41,7 +41,7 @@ func NewServer(options codec.ServerOptions) (*Server, error) {
 func (s *Server) ServeConn(nc net.Conn, info exchange.Conn) {
 	c := &serverConn{srv: s, info: info}
 	c.init(nc, s.Options.Engine)
-	c.waitFn = c.awaitable
+	c.waitFn = c.tryRead
 	if !s.Track(c, nc) {
 		return
 	}

@@ -232,7 +232,7 @@ func TestUnreadBodies(t *testing.T) {
 		closes  bool
 	}{
 		{100, false, false},
-		{discardAtMost, false, false},
+		{maxDiscard, false, false},
 		{16 << 20, false, true},
 		{100, true, false},
 		{16 << 20, true, true},

@@ -38,9 +38,9 @@ func (s *session) dropOut(eng *codec.Engine) {
 	}
 }
 
-// settle makes the session ready for the next request, whose beginning may be
+// prepareNext makes the session ready for the next request, whose beginning may be
 // there already.
-func (s *session) settle(poison bool) {
+func (s *session) prepareNext(poison bool) {
 	in := &s.in
 	if poison {
 		clear(in.buf[:in.r])

@@ -44,24 +44,24 @@ type sock struct {
 // readOp is the read in progress. It is kept here, and not in a closure, so that a read
 // does not allocate.
 type readOp struct {
-	rp       []byte
-	rn       int
-	rerr     syscall.Errno
-	reads    bool
-	rlimit   int64 // becomes readUntil once the read waits
-	rcontrol *readControl
-	readFn   func(fd uintptr) bool
-	one      [1]byte
+	rp         []byte
+	rn         int
+	rerr       syscall.Errno
+	readWaited bool
+	rlimit     int64 // becomes readUntil once the read waits
+	rcontrol   *readControl
+	readFn     func(fd uintptr) bool
+	one        [1]byte
 }
 
 // writeOp is the write in progress.
 type writeOp struct {
-	wp      []byte
-	wn      int
-	werr    syscall.Errno
-	writes  bool
-	widle   time.Duration
-	writeFn func(fd uintptr) bool
+	wp          []byte
+	wn          int
+	werr        syscall.Errno
+	writeWaited bool
+	widle       time.Duration
+	writeFn     func(fd uintptr) bool
 }
 
 // readControl lets another goroutine end or shorten the waits for one message. It
@@ -122,8 +122,8 @@ func (s *sock) Interrupt() {
 	_ = s.nc.SetDeadline(longAgo()) // it fails on a closed connection only
 }
 
-// prolongWrite starts the idle time of a write in progress again.
-func (s *sock) prolongWrite(idle time.Duration) {
+// extendWrite starts the idle time of a write in progress again.
+func (s *sock) extendWrite(idle time.Duration) {
 	if until := s.writeUntil.Load(); until > 0 {
 		s.writeUntil.CompareAndSwap(until, s.eng.After(idle))
 	}
@@ -138,7 +138,7 @@ func (s *sock) read(p []byte, until int64, control *readControl) (int, error) {
 	if control != nil && control.stopped.Load() {
 		return 0, exchange.ErrInterrupted
 	}
-	s.limit(until, control)
+	s.setReadLimit(until, control)
 	if s.raw == nil {
 		return s.readConn(p)
 	}
@@ -151,8 +151,8 @@ func (s *sock) read(p []byte, until int64, control *readControl) (int, error) {
 	return s.readResult()
 }
 
-// limit sets the deadline and the control of the next read.
-func (s *sock) limit(until int64, control *readControl) {
+// setReadLimit sets the deadline and the control of the next read.
+func (s *sock) setReadLimit(until int64, control *readControl) {
 	s.rlimit, s.rcontrol = until, control
 	if control != nil {
 		s.rlimit = codec.Sooner(until, control.until.Load())
@@ -160,7 +160,7 @@ func (s *sock) limit(until int64, control *readControl) {
 }
 
 func (s *sock) readConn(p []byte) (int, error) {
-	s.reads = true
+	s.readWaited = true
 	for {
 		s.readUntil.Store(s.rlimit)
 		n, err := s.nc.Read(p)
@@ -176,7 +176,7 @@ func (s *sock) readConn(p []byte) (int, error) {
 // rawRead runs f as often as the socket is readable until it returns true.
 // When it lets f wait, f calls waitRead.
 func (s *sock) rawRead(f func(uintptr) bool) error {
-	s.reads = false
+	s.readWaited = false
 	for {
 		err := s.raw.Read(f)
 		if err == nil {
@@ -190,7 +190,7 @@ func (s *sock) rawRead(f func(uintptr) bool) error {
 
 // waitRead notes that the read in progress waits from here on.
 func (s *sock) waitRead() {
-	s.reads = true
+	s.readWaited = true
 	s.readUntil.Store(s.rlimit)
 }
 
@@ -221,7 +221,7 @@ func (s *sock) write(p []byte, idle time.Duration) (int, error) {
 	if s.raw == nil {
 		return s.writeConn(p, idle)
 	}
-	s.wp, s.wn, s.werr, s.widle, s.writes = p, 0, 0, idle, false
+	s.wp, s.wn, s.werr, s.widle, s.writeWaited = p, 0, 0, idle, false
 	for {
 		err := s.raw.Write(s.writeFn)
 		if err == nil {
@@ -243,7 +243,7 @@ func (s *sock) writable(fd uintptr) bool {
 	for {
 		n, errno := socket.Send(fd, s.wp[s.wn:])
 		if errno == syscall.EAGAIN {
-			s.writes = true
+			s.writeWaited = true
 			s.writeUntil.Store(s.eng.After(s.widle))
 			return false
 		}
@@ -259,7 +259,7 @@ func (s *sock) writable(fd uintptr) bool {
 
 func (s *sock) writeConn(p []byte, idle time.Duration) (int, error) {
 	written := 0
-	s.writes = true
+	s.writeWaited = true
 	for {
 		s.writeUntil.Store(s.eng.After(idle))
 		n, err := s.nc.Write(p[written:])
@@ -293,7 +293,7 @@ func (s *sock) readEnded(err error) error {
 		s.wakeReader() // later waits end, too
 		return exchange.ErrInterrupted
 	}
-	if s.reads && s.readUntil.Load() == expired {
+	if s.readWaited && s.readUntil.Load() == expired {
 		return exchange.ErrTimeout
 	}
 	if control := s.rcontrol; control != nil {
@@ -317,7 +317,7 @@ func (s *sock) writeEnded(err error) error {
 		s.wakeWriter()
 		return exchange.ErrInterrupted
 	}
-	if s.writes && s.writeUntil.Load() == expired {
+	if s.writeWaited && s.writeUntil.Load() == expired {
 		return exchange.ErrTimeout
 	}
 	return nil
@@ -338,8 +338,8 @@ func (s *sock) quiet() bool {
 	// TLS may have read data from it already.
 	s.tcpBelowTLS.DontWait(true)
 	defer s.tcpBelowTLS.DontWait(false)
-	s.limit(0, nil)
-	s.reads = false // an earlier read may have timed out
+	s.setReadLimit(0, nil)
+	s.readWaited = false // an earlier read may have timed out
 	for {
 		_, err := s.nc.Read(s.one[:])
 		if err == nil || errors.Is(err, socket.ErrWouldBlock) {

@@ -82,13 +82,13 @@ func (t *Transport) Stats() codec.TransportStats {
 
 // sweep closes connections that have been unused for too long.
 func (t *Transport) Sweep(now int64) {
-	for c := t.stale(now); c != nil; c = t.stale(now) {
+	for c := t.takeExpired(now); c != nil; c = t.takeExpired(now) {
 		c.close()
 	}
 }
 
-// stale takes the longest unused connection off the pool if its time is up.
-func (t *Transport) stale(now int64) *upstreamConn {
+// takeExpired takes the longest unused connection off the pool if its time is up.
+func (t *Transport) takeExpired(now int64) *upstreamConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.idle) == 0 || t.idle[0].idleUntil > now {
@@ -111,8 +111,8 @@ func (t *Transport) RoundTrip(x *exchange.Exchange) error {
 			t.put(c) // unused
 			return exchange.Cancelled(err, exchange.PhaseConnect, false)
 		}
-		again, failure := t.newCall(c, x).start()
-		if !again {
+		retry, failure := t.newRequest(c, x).start()
+		if !retry {
 			return failure.ErrorOrNil()
 		}
 	}
@@ -145,7 +145,7 @@ func (t *Transport) get(x *exchange.Exchange) (*upstreamConn, error) {
 	var c *upstreamConn
 	defer func() {
 		if c == nil { // also after a panic
-			t.forget()
+			t.connClosed()
 		}
 	}()
 	nc, failure := t.options.ConnectFor(x)
@@ -176,10 +176,10 @@ func (t *Transport) put(c *upstreamConn) {
 // discard closes a connection that was in use.
 func (t *Transport) discard(c *upstreamConn) {
 	c.close()
-	t.forget()
+	t.connClosed()
 }
 
-func (t *Transport) forget() {
+func (t *Transport) connClosed() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.open--
@@ -192,7 +192,7 @@ type upstreamConn struct {
 	reused    bool  // it has been in the pool
 	idleUntil int64 // t.mu, while it is in the pool
 	stepFn    func(fd uintptr) bool
-	call      *upstreamRequest // the exchange it carries
+	request   *upstreamRequest // the exchange it carries
 }
 
 func (c *upstreamConn) close() {
@@ -204,34 +204,34 @@ func (c *upstreamConn) close() {
 // visit to the poller: what arrives after the visit began cannot be missed, so
 // that no read has to be tried before there is something.
 func (c *upstreamConn) step(fd uintptr) bool {
-	call := c.call
-	switch call.step {
+	ur := c.request
+	switch ur.step {
 	case stepCheck:
 		if !socket.Quiet(fd) {
-			call.dead = true
+			ur.dead = true
 			return true
 		}
-		n, errno := socket.Send(fd, call.out)
-		call.wrote = n
+		n, errno := socket.Send(fd, ur.out)
+		ur.wrote = n
 		if errno != 0 && errno != syscall.EAGAIN {
-			call.sendErr = errno
+			ur.sendErr = errno
 			return true
 		}
-		if n < len(call.out) || !call.whole {
+		if n < len(ur.out) || !ur.allBuffered {
 			return true
 		}
-		call.dropOut()
-		call.step = stepReceive
+		ur.dropOut()
+		ur.step = stepReceive
 		c.waitRead()
 		return false
 	default:
-		call.takeIn()
-		c.rn, c.rerr = socket.Recv(fd, call.in.buf)
+		ur.takeIn()
+		c.rn, c.rerr = socket.Recv(fd, ur.in.buf)
 		if c.rerr == syscall.EAGAIN {
-			call.dropIn()
+			ur.dropIn()
 			return false
 		}
-		call.step = stepReceived
+		ur.step = stepReceived
 		return true
 	}
 }

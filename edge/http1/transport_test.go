@@ -385,7 +385,7 @@ type lateWrites struct{ net.Conn }
 
 func (c lateWrites) Write(p []byte) (int, error) {
 	n, err := c.Conn.Write(p)
-	time.Sleep(lastWrite / 2) // of the simulated clock
+	time.Sleep(lastWriteGrace / 2) // of the simulated clock
 	return n, err
 }
 

@@ -11,13 +11,13 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// afterBrokenSend is how long a response is still awaited from an endpoint
+// failedUploadGrace is how long a response is still awaited from an endpoint
 // that took no more of the request: it may have answered before it closed.
-const afterBrokenSend = time.Second
+const failedUploadGrace = time.Second
 
-// lastWrite is how long abandon waits for an upload that is writing its last
+// lastWriteGrace is how long abandon waits for an upload that is writing its last
 // bytes. The goroutine needs microseconds to notice that they were written.
-const lastWrite = 20 * time.Millisecond
+const lastWriteGrace = 20 * time.Millisecond
 
 // upload sends a request's body while the response is awaited, and perhaps
 // already passed on.
@@ -32,8 +32,8 @@ type upload struct {
 	last atomic.Bool
 	// response limits the wait for the response's head. The time counts from the
 	// end of the upload.
-	response readControl
-	moved    atomic.Int64 // the engine's time at which it began or wrote the last piece
+	response     readControl
+	lastProgress atomic.Int64 // the engine's time at which it began or wrote the last piece
 	// done is closed when the goroutine has ended; what follows is good then.
 	done     chan struct{}
 	complete bool
@@ -44,12 +44,12 @@ type upload struct {
 	failure *exchange.Error
 }
 
-func (call *upstreamRequest) startUpload() {
-	kind, _ := requestFraming(&call.x.Request)
-	u := &upload{c: call.c, body: call.x.Request.Body, kind: kind, done: make(chan struct{})}
-	u.moved.Store(call.t.eng.Now())
-	call.upload = u
-	go u.start(call.x.Request.ContentLength, call.writeIdle(), call.x.Timeouts.Head)
+func (ur *upstreamRequest) startUpload() {
+	kind, _ := requestFraming(&ur.x.Request)
+	u := &upload{c: ur.c, body: ur.x.Request.Body, kind: kind, done: make(chan struct{})}
+	u.lastProgress.Store(ur.t.eng.Now())
+	ur.upload = u
+	go u.start(ur.x.Request.ContentLength, ur.writeTimeout(), ur.x.Timeouts.Head)
 }
 
 // start sends the body, unless the upload has been abandoned already.
@@ -63,9 +63,9 @@ func (u *upload) start(left int64, idle, head time.Duration) {
 	}
 }
 
-// writeIdle is how long a write may go without progress.
-func (call *upstreamRequest) writeIdle() time.Duration {
-	return call.x.Timeouts.IdleOr(call.t.options.WriteTimeout)
+// writeTimeout is how long a write may go without progress.
+func (ur *upstreamRequest) writeTimeout() time.Duration {
+	return ur.x.Timeouts.IdleOr(ur.t.options.WriteTimeout)
 }
 
 // run sends the body; left is its length, unless it is chunked.
@@ -90,15 +90,15 @@ func (u *upload) run(left int64, idle, head time.Duration) {
 				u.last.Store(true)
 			}
 		}
-		if !u.sent(u.write(buf.B[:0], piece, idle)) {
+		if !u.checkWrite(u.write(buf.B[:0], piece, idle)) {
 			return
 		}
-		u.moved.Store(eng.Now())
+		u.lastProgress.Store(eng.Now())
 	}
 	if u.kind == bodyChunked {
 		u.last.Store(true)
 		_, err := u.c.write(appendLastChunk(buf.B[:0], u.body.Trailer()), idle)
-		if !u.sent(err) {
+		if !u.checkWrite(err) {
 			return
 		}
 	} else if left != 0 {
@@ -117,22 +117,22 @@ func (u *upload) fail(failure *exchange.Error) {
 
 // write sends one piece.
 func (u *upload) write(out []byte, piece []byte, idle time.Duration) error {
-	if u.kind == bodyChunked && len(piece)+chunkFrame <= cap(out) {
+	if u.kind == bodyChunked && len(piece)+chunkOverhead <= cap(out) {
 		_, err := u.c.write(appendPiece(out, u.kind, piece), idle)
 		return err
 	}
 	return u.c.writePiece(out, u.kind, piece, idle)
 }
 
-// sent judges a write. After a failure the response is awaited for a little
+// checkWrite judges a write. After a failure the response is awaited for a little
 // longer: it may say why.
-func (u *upload) sent(err error) bool {
+func (u *upload) checkWrite(err error) bool {
 	if err == nil {
 		return true
 	}
 	u.reset = errors.Is(err, syscall.ECONNRESET)
 	if !errors.Is(err, exchange.ErrInterrupted) {
-		u.c.limitReads(&u.response, u.c.eng.After(afterBrokenSend))
+		u.c.limitReads(&u.response, u.c.eng.After(failedUploadGrace))
 	}
 	return false
 }
@@ -145,7 +145,7 @@ func (u *upload) abandon() bool {
 		return u.complete
 	default:
 	}
-	if !u.claimed.CompareAndSwap(false, true) && !u.endsByItself() {
+	if !u.claimed.CompareAndSwap(false, true) && !u.awaitLastWrite() {
 		u.c.Interrupt()
 		if body, ok := u.body.(exchange.Stopper); ok {
 			body.StopPulls(true)
@@ -156,17 +156,17 @@ func (u *upload) abandon() bool {
 	return u.complete
 }
 
-// endsByItself waits for an upload that is writing its last bytes, and reports
+// awaitLastWrite waits for an upload that is writing its last bytes, and reports
 // whether it has ended. The endpoint may answer them before the goroutine has
 // noticed that they were written. Interrupting it would cost the connection.
-func (u *upload) endsByItself() bool {
+func (u *upload) awaitLastWrite() bool {
 	if !u.last.Load() {
 		return false
 	}
 	select {
 	case <-u.done:
 		return true
-	case <-time.After(lastWrite):
+	case <-time.After(lastWriteGrace):
 		return false
 	}
 }

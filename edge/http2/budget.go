@@ -12,8 +12,8 @@ import (
 // budget of them. Time, streams and the bytes that the peer accepts refill it: a
 // peer that uses the connection normally never runs out.
 const (
-	budgetMost      = 500
-	budgetEach      = 10 * time.Millisecond // refills one frame
+	budgetMax       = 500
+	budgetInterval  = 10 * time.Millisecond // refills one frame
 	budgetStream    = 4                     // frames refilled by a stream
 	budgetData      = 2                     // frames refilled by each DATA frame sent: the peer may widen both windows
 	budgetDataBytes = 512                   // bytes sent that refill one frame more
@@ -42,17 +42,17 @@ type budget struct {
 	since   int64 // the engine's time at which resets was last reduced
 }
 
-func (b *budget) earn(n int) { b.tokens = min(b.tokens+n, budgetMost) }
+func (b *budget) refill(n int) { b.tokens = min(b.tokens+n, budgetMax) }
 
 // sent notes that a DATA frame with n bytes was sent.
 func (b *budget) sent(n int) {
 	frames := budgetData + n/budgetDataBytes
-	b.earn(frames)
+	b.refill(frames)
 	b.updates += int64(frames)
 }
 
 // spendUpdate takes a WINDOW_UPDATE off the budget. mu is held.
-func (l *link) spendUpdate() *fault {
+func (l *link) spendUpdate() *connError {
 	if l.budget.updates > 0 {
 		l.budget.updates--
 		return nil
@@ -61,7 +61,7 @@ func (l *link) spendUpdate() *fault {
 }
 
 // spendLate takes a frame on a stream that is closed off the budget. mu is held.
-func (l *link) spendLate(id uint32) *fault {
+func (l *link) spendLate(id uint32) *connError {
 	if l.budget.late > 0 && l.closed.find(id) == closedByUs {
 		l.budget.late--
 		return nil
@@ -70,31 +70,31 @@ func (l *link) spendLate(id uint32) *fault {
 }
 
 // spend takes n frames that carry nothing off the budget. mu is held.
-func (l *link) spend(n int) *fault {
+func (l *link) spend(n int) *connError {
 	b := &l.budget
 	if b.tokens -= n; b.tokens >= 0 {
 		return nil
 	}
 	now := l.eng.Now()
-	b.earn(int((now - b.at) / int64(budgetEach)))
+	b.refill(int((now - b.at) / int64(budgetInterval)))
 	b.at = now
 	if b.tokens < 0 {
-		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonControlFlood}
+		return &connError{http2.ErrCodeEnhanceYourCalm, codec.ReasonControlFlood}
 	}
 	return nil
 }
 
-// wasted counts a stream that the peer has reset before it was answered, or
+// countReset counts a stream that the peer has reset before it was answered, or
 // opened beyond the limit. mu is held.
-func (l *link) wasted() *fault {
-	if l.opts.resets {
+func (l *link) countReset() *connError {
+	if l.opts.allowResets {
 		return nil
 	}
 	b, now := &l.budget, l.eng.Now()
 	b.resets = max(0, b.resets-int((now-b.since)/int64(budgetReset)))
 	b.since = now
 	if b.resets++; b.resets > budgetResets && b.resets > b.opened/2 {
-		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonResetFlood}
+		return &connError{http2.ErrCodeEnhanceYourCalm, codec.ReasonResetFlood}
 	}
 	return nil
 }

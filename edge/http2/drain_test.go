@@ -243,10 +243,10 @@ func TestNoRequestsAfterTheEnd(t *testing.T) {
 	for pairs := get(); len(pairs) > 0; pairs = pairs[2:] {
 		c.block.emit(hpack.HeaderField{Name: pairs[0], Value: pairs[1]})
 	}
-	if bad := c.header(1, true); bad != nil {
+	if bad := c.onHeaders(1, true); bad != nil {
 		t.Fatal(bad)
 	}
-	c.batch()
+	c.onBatchEnd()
 	if n := requests.Load(); n != 0 {
 		t.Errorf("%d requests were given to the handler", n)
 	}

@@ -50,7 +50,7 @@ func pour(t *testing.T, client *raw, chunk []byte, times int) {
 	}
 }
 
-// goAway reads up to the end of the connection and returns the last GOAWAY.
+// onGoAway reads up to the end of the connection and returns the last GOAWAY.
 func goAway(client *raw) event {
 	var last event
 	for {

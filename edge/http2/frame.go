@@ -44,7 +44,7 @@ func parseFrameHeader(b []byte) frameHeader {
 
 // check returns the connection error for a stream ID or a length that the frame's type does
 // not allow: RFC 9113, section 6.
-func (h frameHeader) check() *fault {
+func (h frameHeader) check() *connError {
 	var badStream, badLength bool
 	switch h.kind {
 	case http2.FrameData, http2.FrameHeaders, http2.FramePriority:
@@ -60,14 +60,14 @@ func (h frameHeader) check() *fault {
 	case http2.FrameWindowUpdate:
 		badLength = h.length != 4
 	case http2.FramePushPromise:
-		return faultFrame // clients cannot push, and Transport has disabled it
+		return errFrame // clients cannot push, and Transport has disabled it
 	default:
 	}
 	switch {
 	case badStream:
-		return faultFrame
+		return errFrame
 	case badLength:
-		return faultFrameSize
+		return errFrameSize
 	}
 	return nil
 }
@@ -129,12 +129,12 @@ func appendSettings(out []byte, settings ...http2.Setting) []byte {
 	return out
 }
 
-// fault is what ends a connection: the code of the GOAWAY and the reason that
+// connError is what ends a connection: the code of the GOAWAY and the reason that
 // is counted.
-type fault struct {
+type connError struct {
 	code   http2.ErrCode
 	reason codec.Reason
 }
 
 // Error says what was wrong.
-func (f *fault) Error() string { return f.reason.Error() + " (" + f.code.String() + ")" }
+func (f *connError) Error() string { return f.reason.Error() + " (" + f.code.String() + ")" }

@@ -97,10 +97,10 @@ func FuzzServer(f *testing.F) {
 		engine.Add(c)
 		c.serve()
 		engine.Remove(c)
-		if len(c.streams) != 0 || c.active != 0 || c.working != 0 || len(c.blocked) != 0 {
-			t.Errorf("%d streams, %d active, %d working, %d blocked are left", len(c.streams), c.active, c.working, len(c.blocked))
+		if len(c.streams) != 0 || c.active != 0 || c.handlers != 0 || len(c.blocked) != 0 {
+			t.Errorf("%d streams, %d active, %d working, %d blocked are left", len(c.streams), c.active, c.handlers, len(c.blocked))
 		}
-		if _, faulty := errors.AsType[*fault](c.err); !faulty && c.recvWindow+c.credit != c.connWindow() {
+		if _, faulty := errors.AsType[*connError](c.err); !faulty && c.recvWindow+c.credit != c.connWindow() {
 			t.Errorf("the window is %d and %d, after %v", c.recvWindow, c.credit, c.err)
 		}
 		if most := 1<<10 + 40*len(script); nc.written > most {

@@ -44,7 +44,7 @@ func TestGivenUpRequestsCostNobodyElse(t *testing.T) {
 				}
 			}
 		})
-		for range 2 * budgetMost {
+		for range 2 * budgetMax {
 			x := request("GET", nil, 0)
 			go func() { <-given; x.Cancel(exchange.ErrClientGone) }()
 			if failure := exchange.AsError(transport.RoundTrip(x)); failure == nil || failure.Fault != exchange.FaultClient {

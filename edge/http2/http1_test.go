@@ -94,7 +94,7 @@ func TestWebSocketToHTTP1(t *testing.T) {
 		if request.Method != http.MethodGet || request.Header.Get("Upgrade") != websocket || key == "" {
 			t.Errorf("the request is %+v", request)
 		}
-		_, _ = fmt.Fprintf(nc, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n%s: %s\r\n\r\n", webSocketAccept, webSocketAnswer(key))
+		_, _ = fmt.Fprintf(nc, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n%s: %s\r\n\r\n", webSocketAccept, webSocketAcceptFor(key))
 		_, _ = io.Copy(nc, in)
 	})
 	client := dialRaw(t, newMixed(t, listener.Addr().String()).address)

@@ -24,7 +24,7 @@ func TestQuietConnectionsHoldLittle(t *testing.T) {
 	}
 	await(t, "the buffers' return", func() bool {
 		for _, c := range r.server.Conns() {
-			if c.holds.Load() {
+			if c.hasBuffer.Load() {
 				return false
 			}
 		}
@@ -50,7 +50,7 @@ func TestQuietConnectionsHoldLittle(t *testing.T) {
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get("a", "b")...)
 	client.response(1)
-	await(t, "the buffer's return", func() bool { return !r.server.Conns()[0].holds.Load() })
+	await(t, "the buffer's return", func() bool { return !r.server.Conns()[0].hasBuffer.Load() })
 	client.headers(3, true, get("a", "b")...) // by the table's index
 	if got := client.response(3); got.status != "200" {
 		t.Errorf("got %+v", got)

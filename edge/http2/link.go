@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// heldMost is how many received bytes all connections together may buffer before new
-	// connections start with shortWindow. Above twice as many, clients on older connections
-	// get the same limit: see link.holdsTooMuch.
-	heldMost    = 256 << 20
-	shortWindow = 16 << 10
+	// maxBuffered is how many received bytes all connections together may buffer before new
+	// connections start with lowMemoryWindow. Above twice as many, clients on older connections
+	// get the same limit: see link.overMemoryLimit.
+	maxBuffered     = 256 << 20
+	lowMemoryWindow = 16 << 10
 )
 
 // errEnded: the connection was ended in an orderly way.
@@ -31,13 +31,13 @@ var errEnded = errors.New("connection ended")
 // side is what differs between the two ends of a connection. Its methods are
 // called by the reader, without locks.
 type side interface {
-	// header takes a header section, which is in link.block.
-	header(id uint32, end bool) *fault
-	// goAway takes the peer's word that it will not process streams above last.
-	goAway(last uint32, code http2.ErrCode)
-	// batch is called when all received frames have been processed. It has the
+	// onHeaders takes a header section, which is in link.block.
+	onHeaders(id uint32, end bool) *connError
+	// onGoAway takes the peer's word that it will not process streams above last.
+	onGoAway(last uint32, code http2.ErrCode)
+	// onBatchEnd is called when all received frames have been processed. It has the
 	// queue written.
-	batch()
+	onBatchEnd()
 }
 
 // linkOptions are what both ends of a connection are configured by.
@@ -51,7 +51,7 @@ type linkOptions struct {
 	headTimeout  time.Duration
 	bodyTimeout  time.Duration
 	writeTimeout time.Duration
-	resets       bool // streams that the peer resets are not counted
+	allowResets  bool // streams that the peer resets are not counted
 }
 
 // link is one HTTP/2 connection. One goroutine reads. Writers append to a
@@ -70,11 +70,11 @@ type link struct {
 	// writeUntil is the deadline of the write in progress. readUntil is the deadline for the
 	// rest of a frame or header section.
 	writeUntil, readUntil atomic.Int64
-	heard                 atomic.Int64 // engine time at which bytes last arrived
-	holds                 atomic.Bool  // the reader has a buffer
+	lastRead              atomic.Int64 // engine time at which bytes last arrived
+	hasBuffer             atomic.Bool  // the reader has a buffer
 
 	mu      sync.Mutex // guards all fields below
-	flushed *sync.Cond // broadcast when a flush ends, and when a server's last handler ends
+	changed *sync.Cond // broadcast when a flush ends, and when a server's last handler ends
 	writeQueue
 	streamTable
 	flowControl
@@ -85,45 +85,45 @@ type link struct {
 
 // readState belongs to the goroutine that reads a connection.
 type readState struct {
-	in      *codec.Buffer // nil while the connection is idle
-	one     [1]byte       // read buffer of an idle connection
-	dec     *hpack.Decoder
-	block   block
-	partial partialHeader
-	settled bool // written with mu held, so that other goroutines can read it
+	in          *codec.Buffer // nil while the connection is idle
+	one         [1]byte       // read buffer of an idle connection
+	dec         *hpack.Decoder
+	block       headerBlock
+	partial     partialHeader
+	gotSettings bool // written with mu held, so that other goroutines can read it
 }
 
 // writeQueue holds the frames that wait to be written.
 type writeQueue struct {
-	out      []byte
-	outHome  *codec.Buffer // the pooled memory of out, unless out had to grow
-	queued   int64         // total bytes appended to out
-	taken    int64         // total bytes whose write has started
-	control  int           // frames in out that the reader has queued
-	flushing bool          // a goroutine is writing the queue, or is about to
-	broken   bool          // nothing can be written any more
+	out       []byte
+	outBuffer *codec.Buffer // the pooled memory of out, unless out had to grow
+	queued    int64         // total bytes appended to out
+	taken     int64         // total bytes whose write has started
+	control   int           // frames in out that the reader has queued
+	flushing  bool          // a goroutine is writing the queue, or is about to
+	broken    bool          // nothing can be written any more
 }
 
 // streamTable tracks a connection's streams.
 type streamTable struct {
-	streams    map[uint32]*stream
-	active     int // streams that count against opts.streams
-	closed     closedRing
-	peerMax    uint32 // the highest stream that the peer has opened
-	nextID     uint32 // the next stream to open
-	quietSince int64  // engine time at which the last stream ended; 0 while there are streams
+	streams   map[uint32]*stream
+	active    int // streams that count against opts.streams
+	closed    closedRing
+	peerMax   uint32 // the highest stream that the peer has opened
+	nextID    uint32 // the next stream to open
+	idleSince int64  // engine time at which the last stream ended; 0 while there are streams
 }
 
 // flowControl holds a connection's windows and the streams that wait to send.
 type flowControl struct {
-	blocked    []*stream // wait for sendWindow or for room in the write queue, oldest first
-	bodySent   int64     // total body bytes queued
-	bodySwept  int64     // bodySent when the timeouts of blocked streams last restarted
-	sendWindow int64     // bytes that may be sent
-	share      share
-	recvWindow int64 // bytes that the peer may send
-	early      int64 // bytes per stream that the peer may send beyond startWindow until it has the settings
-	credit     int64 // bytes to return to recvWindow
+	blocked     []*stream // wait for sendWindow or for room in the write queue, oldest first
+	bodySent    int64     // total body bytes queued
+	bodySwept   int64     // bodySent when the timeouts of blocked streams last restarted
+	sendWindow  int64     // bytes that may be sent
+	share       windowShare
+	recvWindow  int64 // bytes that the peer may send
+	earlyWindow int64 // bytes per stream that the peer may send beyond startWindow until it has the settings
+	credit      int64 // bytes to return to recvWindow
 }
 
 // lifecycle records whether and why a connection is idle, draining or closed.
@@ -135,9 +135,9 @@ type lifecycle struct {
 	closedIdle  bool  // it ended after being idle, before another response arrived
 	shrink      bool  // the reader must release its buffer
 	ending      bool  // the reader must exit
-	gone        bool  // the peer accepts no more streams
+	gotGoAway   bool  // the peer accepts no more streams
 	drainUntil  int64 // engine time for the second GOAWAY, or 0
-	pinged      int64 // engine time of the unanswered PING, or 0
+	pingSent    int64 // engine time of the unanswered PING, or 0
 }
 
 // partialHeader is a header section that has begun.
@@ -167,7 +167,7 @@ func (l *link) startWindow() int64 { return min(l.window, 64<<10) }
 // streams and one more, so that streams that nobody reads cannot block the
 // others. When memory is short, it is the protocol's default.
 func (l *link) connWindow() int64 {
-	if l.window == shortWindow {
+	if l.window == lowMemoryWindow {
 		return defaultWindow
 	}
 	return min(int64(l.opts.streams+1)*l.window, maxWindow)
@@ -175,39 +175,39 @@ func (l *link) connWindow() int64 {
 
 func (l *link) init(nc net.Conn, eng *codec.Engine, side side, opts *linkOptions) {
 	l.nc, l.eng, l.side, l.opts = nc, eng, side, opts
-	if l.window = int64(opts.window); eng.Buffered.Load() > heldMost {
-		l.window = shortWindow
+	if l.window = int64(opts.window); eng.Buffered.Load() > maxBuffered {
+		l.window = lowMemoryWindow
 	}
 	socket.LimitUnsent(nc)
-	l.block.maxSize, l.block.maxCount, l.block.trims = opts.headerBytes, opts.fields, opts.client
+	l.block.maxSize, l.block.maxCount, l.block.trimValues = opts.headerBytes, opts.fields, opts.client
 	l.dec = hpack.NewDecoder(tableSize, l.block.emit)
 	// A header section of up to twice the limit is answered with 431. A larger one
 	// ends the connection.
 	l.dec.SetMaxStringLength(2 * opts.headerBytes)
-	l.flushed = sync.NewCond(&l.mu)
+	l.changed = sync.NewCond(&l.mu)
 	l.streams = make(map[uint32]*stream)
 	l.sendWindow, l.recvWindow = defaultWindow, l.connWindow()
 	l.share.widest = defaultWindow
 	l.peer = peerSettings{window: defaultWindow, streams: 100, table: tableSize}
-	l.budget.tokens = budgetMost
+	l.budget.tokens = budgetMax
 	now := eng.Now()
-	l.heard.Store(now)
-	l.quietSince = now
+	l.lastRead.Store(now)
+	l.idleSince = now
 }
 
-// greet queues the settings and the connection's window. They are written
+// queueSettings queues the settings and the connection's window. They are written
 // together with the next frames.
-func (l *link) greet(settings ...http2.Setting) {
+func (l *link) queueSettings(settings ...http2.Setting) {
 	l.mu.Lock()
 	defer l.unlock()
 	if !l.opts.client { // an endpoint sends nothing on a stream before it knows them
-		l.early = max(defaultWindow-l.startWindow(), 0)
+		l.earlyWindow = max(defaultWindow-l.startWindow(), 0)
 	}
-	out := appendSettings(l.room(), settings...)
+	out := appendSettings(l.output(), settings...)
 	if more := l.connWindow() - defaultWindow; more > 0 {
 		out = appendWindowUpdate(out, 0, more)
 	}
-	l.put(out)
+	l.setOutput(out)
 }
 
 // unlock unlocks mu. It must be deferred: after a panic under mu the
@@ -225,9 +225,9 @@ func (l *link) unlock() {
 	}
 	l.broken, l.flushing = true, false
 	l.fail(exchange.ErrPanicked)
-	l.flushed.Broadcast()
+	l.changed.Broadcast()
 	l.mu.Unlock()
-	l.sever()
+	l.closeSocket()
 	panic(cause) // Engine.OnPanic reports it
 }
 
@@ -248,7 +248,7 @@ func (l *link) fill() error {
 			return err
 		}
 		l.in = l.eng.GetBuffer(codec.BufferIO)
-		l.holds.Store(true)
+		l.hasBuffer.Store(true)
 		l.in.B[0], l.in.W = l.one[0], 1
 		return nil
 	}
@@ -272,7 +272,7 @@ func (l *link) fill() error {
 func (l *link) readInto(p []byte) (int, error) {
 	n, err := l.nc.Read(p)
 	if n > 0 {
-		l.heard.Store(l.eng.Now())
+		l.lastRead.Store(l.eng.Now())
 		return n, nil
 	}
 	if err == nil || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -292,7 +292,7 @@ func (l *link) readInto(p []byte) (int, error) {
 			l.unpin()
 			l.eng.PutBuffer(l.in)
 			l.in = nil
-			l.holds.Store(false)
+			l.hasBuffer.Store(false)
 		}
 	}
 	return 0, nil
@@ -330,15 +330,15 @@ func (l *link) fail(err error) {
 
 // kill ends the connection at once. It never blocks.
 func (l *link) kill(err error) {
-	defer l.sever()
+	defer l.closeSocket()
 	l.mu.Lock()
 	defer l.unlock()
 	l.fail(err)
 	l.broken = true
 }
 
-// sever closes the connection without waiting for the peer.
-func (l *link) sever() { socket.Sever(l.nc) }
+// closeSocket closes the connection without waiting for the peer.
+func (l *link) closeSocket() { socket.CloseTCP(l.nc) }
 
 // end has the reader end the connection in an orderly way. mu is held.
 func (l *link) end() {
@@ -346,9 +346,9 @@ func (l *link) end() {
 	l.wakeReader()
 }
 
-// quietFor is how long a connection has no stream before it lets go of its
+// bufferIdleTime is how long a connection has no stream before it lets go of its
 // buffer.
-const quietFor = time.Second
+const bufferIdleTime = time.Second
 
 // sweepLink enforces the deadlines that clients and servers share. It reports
 // whether the connection is still usable.
@@ -369,7 +369,7 @@ func (l *link) sweepLink(now int64) bool {
 	// A blocked stream waits for its turn. That says nothing against the peer while
 	// others get theirs, for up to two rounds. After that, the stream waits because the
 	// peer does not take what it has sent already: see share.
-	moves, rounds := l.bodySent-l.bodySwept >= progress, int64(2*len(l.streams)*maxFrame)
+	moves, rounds := l.bodySent-l.bodySwept >= minProgress, int64(2*len(l.streams)*maxFrame)
 	if moves {
 		l.bodySwept = l.bodySent
 	}
@@ -379,7 +379,7 @@ func (l *link) sweepLink(now int64) bool {
 		}
 		st.sweep(now)
 	}
-	if quiet := now - int64(quietFor); l.err == nil && l.holds.Load() && l.quietSince != 0 && l.quietSince < quiet && l.heard.Load() < quiet {
+	if quiet := now - int64(bufferIdleTime); l.err == nil && l.hasBuffer.Load() && l.idleSince != 0 && l.idleSince < quiet && l.lastRead.Load() < quiet {
 		l.shrink = true
 		l.wakeReader()
 	}

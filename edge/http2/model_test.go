@@ -214,7 +214,7 @@ func (m *model) draw(rnd *rand.Rand) *plan {
 // body, which cannot be sent again, had begun.
 func (m *model) mayFail(p *plan) bool {
 	breaks := m.breaks.since(p.breaks)
-	return p.excused.Load() || m.drops.since(p.drops) > 0 || breaks > maxRepeats || breaks > 0 && p.method == "POST"
+	return p.excused.Load() || m.drops.since(p.drops) > 0 || breaks > maxRetries || breaks > 0 && p.method == "POST"
 }
 
 // modelBytes is what bodies are cut from: each byte tells its place.

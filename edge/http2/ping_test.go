@@ -35,7 +35,7 @@ func TestBusyEndpoint(t *testing.T) {
 			origin.await(http2.FrameGoAway)
 		})
 		askMany(t, transport, 1)
-		pass(t, transport.eng, silences*options.PingInterval) // idle time is no silence
+		pass(t, transport.eng, maxSilentIntervals*options.PingInterval) // idle time is no silence
 		ended := make(chan error, 1)
 		go func() {
 			x := request("GET", nil, 0)
@@ -130,7 +130,7 @@ func TestLostAfterItsPings(t *testing.T) {
 		defer serving.Wait()
 		serving.Go(func() {
 			lost := acceptRaw(t, listener)
-			for pings := 0; pings < pingsMost; {
+			for pings := 0; pings < maxPings; {
 				if e := lost.next(); e.closed {
 					return
 				} else if e.kind == http2.FramePing {
@@ -143,7 +143,7 @@ func TestLostAfterItsPings(t *testing.T) {
 				origin.await(http2.FrameGoAway)
 			}
 		})
-		for range pingsMost {
+		for range maxPings {
 			timeOut(t, transport)
 			await(t, "the answer", func() bool { return !transport.suspects() })
 		}

@@ -154,7 +154,7 @@ func (p *player) responseEnded(l *leg, trailer bool) {
 	if l.plan.method == "HEAD" {
 		size = 0
 	}
-	if l.got != size || trailer != want.trailer || l.interims > l.plan.interims*(1+maxRepeats) {
+	if l.got != size || trailer != want.trailer || l.interims > l.plan.interims*(1+maxRetries) {
 		p.errorf("stream %d: a response ended at %d, trailer %v, %d interim ones: %+v", l.id, l.got, trailer, l.interims, l.plan)
 	}
 	p.m.whole.Add(1)

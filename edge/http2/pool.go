@@ -19,8 +19,8 @@ type queuedExchange struct {
 	failure *exchange.Error // the transport's mu
 }
 
-// settle ends the wait. The transport's mu is held.
-func (w *queuedExchange) settle(c *upstreamConn, failure *exchange.Error) {
+// resolve ends the wait. The transport's mu is held.
+func (w *queuedExchange) resolve(c *upstreamConn, failure *exchange.Error) {
 	w.conn, w.failure = c, failure
 	close(w.ready)
 }
@@ -62,7 +62,7 @@ func (t *Transport) reserveOrQueue(x *exchange.Exchange) (*upstreamConn, *queued
 	}
 	worst := connUsable
 	if x.Request.Body == nil && x.Request.Upgrade == "" {
-		worst = connCrowded // it needs none of the window
+		worst = connCongested // it needs none of the window
 	}
 	if c := t.leastUsed(worst); c != nil {
 		t.reserve(c)
@@ -88,7 +88,7 @@ func (t *Transport) wait(w *queuedExchange, x *exchange.Exchange, gone cancelSig
 		case <-w.ready:
 		case <-gone:
 		case <-time.After(timeout):
-			if !last && t.someUnsettled() {
+			if !last && t.anyAwaitingSettings() {
 				continue
 			}
 		}
@@ -96,10 +96,10 @@ func (t *Transport) wait(w *queuedExchange, x *exchange.Exchange, gone cancelSig
 	}
 }
 
-func (t *Transport) someUnsettled() bool {
+func (t *Transport) anyAwaitingSettings() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.unsettled() > 0
+	return t.awaitingSettings() > 0
 }
 
 // stopWaiting ends the wait of x. It returns the connection on which x has a
@@ -127,13 +127,13 @@ func (t *Transport) stopWaiting(w *queuedExchange, x *exchange.Exchange) (*upstr
 		failure.Fault = exchange.FaultGateway
 		return nil, failure
 	}
-	if c := t.leastUsed(connCrowded); c != nil { // no better one could be opened in time
+	if c := t.leastUsed(connCongested); c != nil { // no better one could be opened in time
 		t.reserve(c)
 		return c, nil
 	}
 	if t.connecting == 0 { // it waited for a slot on a connection that is open
 		failure = errExhausted()
-		if t.refusing() {
+		if t.allowsNoStreams() {
 			failure.Err = fmt.Errorf("settings of %s allow no requests: %w", t.options.Address, failure.Err)
 		}
 		return nil, failure
@@ -148,13 +148,13 @@ func (t *Transport) stopWaiting(w *queuedExchange, x *exchange.Exchange) (*upstr
 // only few of them may be in progress at once. All wait while the endpoint allows
 // no exchanges, which may last for a moment only. mu is held.
 func (t *Transport) grow() {
-	for len(t.queue) > (t.connecting+t.unsettled())*t.expected {
+	for len(t.queue) > (t.connecting+t.awaitingSettings())*t.expected {
 		last := len(t.queue) - 1
 		switch full := t.full(); {
-		case t.refusing() || full && t.trailers == nil:
+		case t.allowsNoStreams() || full && t.trailers == nil:
 			return
 		case full:
-			t.queue[last].settle(nil, errExhausted())
+			t.queue[last].resolve(nil, errExhausted())
 			t.queue = t.queue[:last]
 		default:
 			t.connect(t.queue[last])
@@ -175,10 +175,10 @@ func (t *Transport) full() bool {
 	return len(t.conns)+t.connecting >= t.options.MaxConns
 }
 
-// unsettled returns the number of connections that may turn out to take more
+// awaitingSettings returns the number of connections that may turn out to take more
 // exchanges than the one that they take before the endpoint's settings have come.
 // mu is held.
-func (t *Transport) unsettled() (n int) {
+func (t *Transport) awaitingSettings() (n int) {
 	for _, c := range t.conns {
 		if !c.slotsKnown && t.options.MaxStreamsPerConn > 1 {
 			n++
@@ -187,17 +187,17 @@ func (t *Transport) unsettled() (n int) {
 	return n
 }
 
-// refusing reports whether the endpoint allows no exchanges on one of its
+// allowsNoStreams reports whether the endpoint allows no exchanges on one of its
 // connections. More connections would not help then. mu is held.
-func (t *Transport) refusing() bool {
+func (t *Transport) allowsNoStreams() bool {
 	return slices.ContainsFunc(t.conns, func(c *upstreamConn) bool { return c.slotsKnown && c.slots == 0 })
 }
 
-// ignored reports whether the endpoint has not answered on a connection within
+// hasSilentConn reports whether the endpoint has not answered on a connection within
 // ConnectTimeout. It may limit its connections: others would get no answer, either. mu
 // is held.
-func (t *Transport) ignored() bool {
-	return slices.ContainsFunc(t.conns, func(c *upstreamConn) bool { return c.slotsKnown && c.state() == connSilent })
+func (t *Transport) hasSilentConn() bool {
+	return slices.ContainsFunc(t.conns, func(c *upstreamConn) bool { return c.slotsKnown && c.state() == connAwaitingSettings })
 }
 
 // connect opens a connection on a goroutine of its own. If the exchange that
@@ -219,7 +219,7 @@ func (t *Transport) dial(w *queuedExchange) {
 	if failure == nil {
 		c := newUpstreamConn(t, nc)
 		if !t.connected(c) {
-			c.leave()
+			c.closeUnused()
 		}
 		return
 	}
@@ -240,17 +240,17 @@ func (t *Transport) connected(c *upstreamConn) bool {
 	defer t.mu.Unlock()
 	t.connecting--
 	if t.closed {
-		c.leaving = true
+		c.retired = true
 		return false
 	}
-	if c.leaving { // it has ended already
+	if c.retired { // it has ended already
 		t.connectionEnded(c)
 		return true
 	}
 	t.conns = append(t.conns, c)
 	t.assignSlots(connUsable)
 	if c.reserved == 0 {
-		c.greetNow() // it is used once the endpoint has answered
+		c.flushPreface() // it is used once the endpoint has answered
 	}
 	return true
 }
@@ -259,15 +259,15 @@ func (t *Transport) connected(c *upstreamConn) bool {
 // them. It is one event, so at most one of them returns it without Shared. mu
 // is held.
 func (t *Transport) fail(failure *exchange.Error) {
-	if t.connecting+t.unsettled() > 0 {
+	if t.connecting+t.awaitingSettings() > 0 {
 		return
 	}
-	t.assignSlots(connCrowded)
+	t.assignSlots(connCongested)
 	for _, w := range t.queue {
 		shared := *failure
 		shared.Shared = failure.Shared || t.failureReported
 		t.failureReported = true
-		w.settle(nil, &shared)
+		w.resolve(nil, &shared)
 	}
 	t.queue = nil
 }
@@ -282,7 +282,7 @@ func (t *Transport) assignSlots(worst connState) {
 			return
 		}
 		t.reserve(c)
-		t.queue[0].settle(c, nil)
+		t.queue[0].resolve(c, nil)
 		t.queue = slices.Delete(t.queue, 0, 1)
 	}
 }
@@ -294,9 +294,9 @@ func (t *Transport) serveQueue() {
 	t.assignSlots(connUsable)
 }
 
-// resized records how many exchanges c may carry, by the endpoint's settings or
+// setSlots records how many exchanges c may carry, by the endpoint's settings or
 // by default, and serves the queue.
-func (t *Transport) resized(c *upstreamConn, slots int) {
+func (t *Transport) setSlots(c *upstreamConn, slots int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c.slotsKnown, c.slots = true, slots
@@ -320,7 +320,7 @@ func (t *Transport) leastUsed(worst connState) *upstreamConn {
 			least, state = c, s
 		}
 	}
-	if state > worst && state != connSilent && !t.full() && !t.refusing() && !t.ignored() {
+	if state > worst && state != connAwaitingSettings && !t.full() && !t.allowsNoStreams() && !t.hasSilentConn() {
 		return nil
 	}
 	return least
@@ -329,19 +329,19 @@ func (t *Transport) leastUsed(worst connState) *upstreamConn {
 // reserve takes a slot on a connection. mu is held.
 func (t *Transport) reserve(c *upstreamConn) {
 	c.reserved++
-	t.flying++
+	t.inFlight++
 }
 
 // release gives a slot on a connection back.
 func (t *Transport) release(c *upstreamConn) {
 	t.mu.Lock()
 	c.reserved--
-	t.flying--
-	last := c.leaving && c.reserved == 0
+	t.inFlight--
+	last := c.retired && c.reserved == 0
 	t.assignSlots(connUsable)
 	t.mu.Unlock()
 	if last {
-		c.leave()
+		c.closeUnused()
 	}
 }
 
@@ -349,13 +349,13 @@ func (t *Transport) release(c *upstreamConn) {
 // failure is why it has already ended, or nil.
 func (t *Transport) retire(c *upstreamConn, failure *exchange.Error) {
 	t.mu.Lock()
-	c.leaving, c.failure = true, failure
+	c.retired, c.failure = true, failure
 	t.conns = slices.DeleteFunc(t.conns, func(other *upstreamConn) bool { return other == c })
 	last := c.reserved == 0
 	t.connectionEnded(c)
 	t.mu.Unlock()
 	if last {
-		c.leave()
+		c.closeUnused()
 	}
 }
 
@@ -380,8 +380,8 @@ func (t *Transport) retireUnused(c *upstreamConn) {
 	}
 }
 
-// forget stops counting a connection that has ended.
-func (t *Transport) forget() {
+// connClosed stops counting a connection that has ended.
+func (t *Transport) connClosed() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.sockets--

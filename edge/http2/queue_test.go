@@ -276,7 +276,7 @@ func TestEndpointPauses(t *testing.T) {
 	await(t, "the settings", func() bool {
 		transport.mu.Lock()
 		defer transport.mu.Unlock()
-		return transport.refusing()
+		return transport.allowsNoStreams()
 	})
 	askMany(t, transport, 1)
 	if open := transport.Stats().Open; open != 1 {

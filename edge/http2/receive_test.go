@@ -65,7 +65,7 @@ func TestReceive(t *testing.T) {
 // that those of other requests need.
 func TestReceiveWhenMemoryIsShort(t *testing.T) {
 	engine := runEngine(t)
-	engine.Buffered.Add(heldMost + 1)
+	engine.Buffered.Add(maxBuffered + 1)
 	returned := make(chan struct{})
 	r := newRig(t, codec.ServerOptions{Engine: engine, Handler: handler{serve: func(x *exchange.Exchange) {
 		err := x.Request.Body.(exchange.Receiver).Receive()

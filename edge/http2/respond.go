@@ -17,7 +17,7 @@ import (
 func (ss *serverStream) respond() *exchange.Error {
 	x := &ss.exchange
 	resp := &x.Response
-	ss.body.respond(x)
+	ss.body.startResponse(x)
 	switch {
 	case resp.Tunnel != nil:
 		return ss.serveTunnel()
@@ -64,8 +64,8 @@ func (ss *serverStream) sendHead(end, write bool) *exchange.Error {
 	l := ss.l
 	l.mu.Lock()
 	defer l.unlock()
-	ss.heading = true
-	defer func() { ss.heading = false; ss.unblock() }()
+	ss.sendingHeaders = true
+	defer func() { ss.sendingHeaders = false; ss.unblock() }()
 	for {
 		if err := ss.sendable(); err != nil {
 			return ss.respondFailed(err)
@@ -192,12 +192,12 @@ func (ss *serverStream) interim(status int, header *exchange.Fields) error {
 	return nil
 }
 
-// refuseRequest answers a request without a handler: with the status of reason,
+// rejectRequest answers a request without a handler: with the status of reason,
 // or with a reset if it has none. mu is held.
-func (c *serverConn) refuseRequest(id uint32, end bool, reason codec.Reason) *fault {
+func (c *serverConn) rejectRequest(id uint32, end bool, reason codec.Reason) *connError {
 	status := reason.Status()
 	if reason.Resets() {
-		return c.refuse(id, http2.ErrCodeProtocol, reason)
+		return c.rejectStream(id, http2.ErrCodeProtocol, reason)
 	}
 	c.srv.Rejected[reason].Add(1)
 	c.closed.add(id, closedByUs)
@@ -220,5 +220,5 @@ func (c *serverConn) refuseRequest(id uint32, end bool, reason codec.Reason) *fa
 	if !end {
 		out = appendReset(out, id, http2.ErrCodeNo)
 	}
-	return c.answer(out)
+	return c.queueReply(out)
 }

@@ -48,7 +48,7 @@ func NewServer(options codec.ServerOptions) (*Server, error) {
 		headerBytes: options.MaxHeadBytes, fields: options.MaxFields, streams: options.MaxStreams,
 		window:      options.StreamWindow,
 		headTimeout: options.HeadTimeout, bodyTimeout: options.BodyTimeout, writeTimeout: options.WriteTimeout,
-		resets: options.Gateway,
+		allowResets: options.Gateway,
 	}
 	return s, nil
 }
@@ -66,7 +66,7 @@ func (s *Server) ServeConn(nc net.Conn, info exchange.Conn) {
 		c.Drain()
 	}
 	c.eng.OnPanic.Do(c.serve)
-	c.sever() // after a panic it may still be open
+	c.closeSocket() // after a panic it may still be open
 	c.eng.Remove(c)
 	s.Untrack(c)
 }

@@ -25,8 +25,8 @@ func (e resetError) Error() string { return "stream was reset: " + e.code.String
 // the exchange that the stream carries may use it. The link's mu guards
 // everything, except where a comment says otherwise.
 type stream struct {
-	l    *link            // set before anybody else knows the stream
-	call *upstreamRequest // a transport's
+	l       *link            // set before anybody else knows the stream
+	request *upstreamRequest // a transport's
 	streamState
 
 	// The fields below are memory that the next stream reuses.
@@ -43,11 +43,11 @@ type stream struct {
 type streamState struct {
 	id uint32
 
-	x     *exchange.Exchange // a server's: what a reset cancels; nil while no handler has it
-	holds int                // cancellations of x in progress
+	x          *exchange.Exchange // a server's: what a reset cancels; nil while no handler has it
+	cancelling int                // cancellations of x in progress
 
 	err     error // why nothing more is received or sent
-	reset   closedHow
+	reset   closeKind
 	counted bool // it counts against the stream limit
 	receiveState
 	sendState
@@ -55,31 +55,31 @@ type streamState struct {
 
 // receiveState is the receiving half of a stream.
 type receiveState struct {
-	headed     bool  // its first header section has come; DATA may come only after that
-	pulled     bool  // the first piece has begun to be pulled
-	drained    bool  // the puller's own; the last piece was pulled, and the end had come by then
-	stopped    bool  // pulls fail
-	window     int64 // the flow-control window that the peer is given, in bytes
-	recvWindow int64 // bytes that the peer may send
-	credit     int64 // bytes to be given back to recvWindow
-	left       int64 // bytes missing of an announced length; -1: none was announced
-	peerEnded  bool
-	readUntil  int64         // the engine's time at which a pull in progress fails
-	pullIdle   time.Duration // how long a pull may wait
-	pullUntil  int64         // the engine's time at which it fails whatever happens
-	late       bool          // readUntil has passed
+	gotHeaders   bool  // its first header section has come; DATA may come only after that
+	pulled       bool  // the first piece has begun to be pulled
+	drained      bool  // the puller's own; the last piece was pulled, and the end had come by then
+	stopped      bool  // pulls fail
+	window       int64 // the flow-control window that the peer is given, in bytes
+	recvWindow   int64 // bytes that the peer may send
+	credit       int64 // bytes to be given back to recvWindow
+	left         int64 // bytes missing of an announced length; -1: none was announced
+	peerEnded    bool
+	readUntil    int64         // the engine's time at which a pull in progress fails
+	pullIdle     time.Duration // how long a pull may wait
+	pullUntil    int64         // the engine's time at which it fails whatever happens
+	readTimedOut bool          // readUntil has passed
 }
 
 // sendState is the sending half of a stream.
 type sendState struct {
-	answered   bool          // a server's: the response has begun
-	sendWindow int64         // bytes that may be sent; negative if the peer has made it smaller than what was sent
-	ended      bool          // everything was sent
-	blocked    bool          // it is in link.blocked
-	heading    bool          // what it waits to send is a header section, which needs no window
-	idle       time.Duration // how long a write may go without progress
-	writeUntil int64         // the engine's time at which a write in progress fails
-	waitsFrom  int64         // link.bodySent when that wait began
+	answered       bool          // a server's: the response has begun
+	sendWindow     int64         // bytes that may be sent; negative if the peer has made it smaller than what was sent
+	ended          bool          // everything was sent
+	blocked        bool          // it is in link.blocked
+	sendingHeaders bool          // what it waits to send is a header section, which needs no window
+	idle           time.Duration // how long a write may go without progress
+	writeUntil     int64         // the engine's time at which a write in progress fails
+	waitsFrom      int64         // link.bodySent when that wait began
 }
 
 func (st *stream) init() {
@@ -98,10 +98,10 @@ func (st *stream) open(id uint32) {
 	st.id, st.counted = id, true
 	st.err = l.err // the connection may have ended before the reader came to its last frames
 	st.window = l.startWindow()
-	st.recvWindow, st.sendWindow = st.window+l.early, l.peer.window
+	st.recvWindow, st.sendWindow = st.window+l.earlyWindow, l.peer.window
 	l.streams[id] = st
 	l.active++
-	l.quietSince = 0
+	l.idleSince = 0
 }
 
 func wake(c chan struct{}) {
@@ -134,14 +134,14 @@ func (st *stream) cancel(cause error) {
 	if st.x == nil {
 		return
 	}
-	st.holds++
-	st.cancelHeld(cause)
-	st.holds--
+	st.cancelling++
+	st.cancelUnlocked(cause)
+	st.cancelling--
 	wake(st.writable)
 }
 
-// cancelHeld cancels the exchange. It releases mu meanwhile.
-func (st *stream) cancelHeld(cause error) {
+// cancelUnlocked cancels the exchange. It releases mu meanwhile.
+func (st *stream) cancelUnlocked(cause error) {
 	x := st.x
 	st.l.mu.Unlock()
 	defer st.l.mu.Lock()
@@ -151,19 +151,19 @@ func (st *stream) cancelHeld(cause error) {
 // abort resets the stream, unless it is over. mu is held.
 func (st *stream) abort(code http2.ErrCode, err error) {
 	st.fail(err)
-	if st.reset != closedLong || (st.ended && st.peerEnded) || st.l.err != nil {
+	if st.reset != closedUnknown || (st.ended && st.peerEnded) || st.l.err != nil {
 		return
 	}
 	st.reset = closedByUs
 	st.l.budget.late += budgetLate
-	st.l.put(appendReset(st.l.room(), st.id, code))
+	st.l.setOutput(appendReset(st.l.output(), st.id, code))
 }
 
 // resetByPeer notes that the peer has reset the stream. Bytes that were not pulled
 // do not count against the connection's window any more, because the peer may open
 // another stream now. mu is held.
 func (st *stream) resetByPeer() {
-	st.l.giveBack(st.unpulled())
+	st.l.returnConnWindow(st.unpulled())
 	st.reset = closedByPeer
 	st.uncount()
 }
@@ -175,13 +175,13 @@ func (st *stream) remove() {
 	st.uncount()
 	delete(l.streams, st.id)
 	if len(l.streams) == 0 {
-		l.quietSince = l.eng.Now()
+		l.idleSince = l.eng.Now()
 		l.wasIdle, l.responded = true, false
 	}
 	l.closed.add(st.id, cmp.Or(st.reset, closedBoth))
 	st.unblock()
 	if st.reset != closedByPeer { // else resetByPeer has done so
-		l.giveBack(st.unpulled())
+		l.returnConnWindow(st.unpulled())
 	}
 	for i, b := range st.pieces {
 		l.eng.Buffered.Add(-int64(b.W - b.R))
@@ -194,13 +194,13 @@ func (st *stream) remove() {
 // sweep ends waits that have lasted too long. mu is held.
 func (st *stream) sweep(now int64) {
 	if codec.Expired(st.readUntil, now) {
-		st.readUntil, st.late = 0, true
+		st.readUntil, st.readTimedOut = 0, true
 		wake(st.readable)
 	}
 	if !codec.Expired(st.writeUntil, now) {
 		return
 	}
-	if st.call != nil && st.hasPiece() {
+	if st.request != nil && st.hasPiece() {
 		// The endpoint may wait for the client to take the response.
 		st.writeUntil = st.l.eng.After(st.idle)
 		return
@@ -210,10 +210,10 @@ func (st *stream) sweep(now int64) {
 	st.fail(errWindow)
 }
 
-// progress is how many bytes of a body must be sent within the write timeout,
+// minProgress is how many bytes of a body must be sent within the write timeout,
 // so that a peer that opens its window by single bytes cannot hold a stream for
 // ever.
-const progress = 4 << 10
+const minProgress = 4 << 10
 
 // send queues p as DATA frames, and waits while the windows or the queue are
 // full. With write it also flushes the queue. idle bounds the time without
@@ -227,7 +227,7 @@ func (st *stream) send(p []byte, end, write bool, idle time.Duration) error {
 		if err := st.sendable(); err != nil {
 			return err
 		}
-		n := min(len(p), st.room())
+		n := min(len(p), st.sendQuota())
 		next := l.nextBlocked()
 		if len(p) > 0 && (n == 0 || len(l.out) >= outLimit || next != nil && next != st) {
 			sent = st.wait(idle, sent)
@@ -245,11 +245,11 @@ func (st *stream) send(p []byte, end, write bool, idle time.Duration) error {
 	return nil
 }
 
-// room returns how many bytes of a body the windows let pass in one frame. The
+// sendQuota returns how many bytes of a body the windows let pass in one frame. The
 // peer may have made them smaller than what was sent already: RFC 9113, section
 // 6.9.2. mu is held.
-func (st *stream) room() int {
-	return int(max(0, min(maxFrame, st.sendWindow, st.connRoom())))
+func (st *stream) sendQuota() int {
+	return int(max(0, min(maxFrame, st.sendWindow, st.connQuota())))
 }
 
 // sendable returns why nothing can be sent. mu is held.
@@ -273,7 +273,7 @@ func (st *stream) wait(idle time.Duration, sent int) int {
 		l.flush()
 		return sent
 	}
-	if st.writeUntil == 0 || sent >= progress {
+	if st.writeUntil == 0 || sent >= minProgress {
 		st.idle, st.writeUntil, st.waitsFrom, sent = idle, l.eng.After(idle), l.bodySent, 0
 	}
 	switch {
@@ -307,8 +307,8 @@ func (st *stream) queue(p []byte, end bool) {
 	if end {
 		flags = http2.FlagDataEndStream
 	}
-	out := appendFrameHeader(l.room(), len(p), http2.FrameData, flags, st.id)
-	l.put(append(out, p...))
+	out := appendFrameHeader(l.output(), len(p), http2.FrameData, flags, st.id)
+	l.setOutput(append(out, p...))
 	st.sendWindow -= int64(len(p))
 	l.sendWindow -= int64(len(p))
 	l.bodySent += int64(len(p))
@@ -324,7 +324,7 @@ func (st *stream) queue(p []byte, end bool) {
 // queueHeader queues a header section. mu is held.
 func (st *stream) queueHeader(encoded []byte, end bool) {
 	l := st.l
-	l.put(l.appendHeader(encoded, st.id, end))
+	l.setOutput(l.appendHeader(encoded, st.id, end))
 	if end {
 		st.endSent()
 	}

@@ -84,7 +84,7 @@ func TestSlowEndpointGetsFewPings(t *testing.T) {
 		}
 		_ = transport.Close()
 		serving.Wait()
-		if pings != pingsMost {
+		if pings != maxPings {
 			t.Errorf("the endpoint got %d PINGs", pings)
 		}
 	})
@@ -138,7 +138,7 @@ func TestShutWindow(t *testing.T) {
 		await(t, "the window", func() bool {
 			transport.mu.Lock()
 			defer transport.mu.Unlock()
-			return len(transport.conns) == 1 && transport.conns[0].crowded.Load()
+			return len(transport.conns) == 1 && transport.conns[0].congested.Load()
 		})
 		x := request("PUT", c.body, -1)
 		if c.upgrade != "" {
@@ -184,7 +184,7 @@ func TestEndpointThatLimitsConnections(t *testing.T) {
 		transport.mu.Lock()
 		first := transport.conns[0]
 		transport.mu.Unlock()
-		await(t, "the upload waits", first.crowded.Load)
+		await(t, "the upload waits", first.congested.Load)
 		for range 20 {
 			ask()
 		}

@@ -13,10 +13,10 @@ import (
 
 // Transport carries exchanges to one endpoint, many on each connection.
 type Transport struct {
-	options codec.TransportOptions
-	link    linkOptions
-	eng     *codec.Engine
-	refused codec.Rejections
+	options  codec.TransportOptions
+	link     linkOptions
+	eng      *codec.Engine
+	rejected codec.Rejections
 
 	// trailers carries the requests with trailers, one on each connection. It is
 	// nil in that transport itself.
@@ -38,7 +38,7 @@ type Transport struct {
 	sockets         int               // mu; all connections, including those being opened and those that take no more exchanges
 	expected        int               // mu; exchanges that a new connection is expected to take: as many as the last one
 	failureReported bool              // mu; since the last attempt to connect, an exchange has returned that the endpoint cannot be reached
-	flying          int               // mu; exchanges that have a slot
+	inFlight        int               // mu; exchanges that have a slot
 	closed          bool              // mu
 }
 
@@ -53,18 +53,18 @@ func NewTransport(options codec.TransportOptions) (*Transport, error) {
 	if options.TLS != nil {
 		options.TLS.NextProtos = []string{"h2"} // Complete has cloned it
 	}
-	t := transportOf(options)
+	t := newPool(options)
 	options.MaxConns, options.MaxStreamsPerConn = max(options.MaxConns/4, 1), 1
-	t.trailers = transportOf(options)
-	t.trailers.link.counts, t.trailers.responded = &t.refused, t.responded
+	t.trailers = newPool(options)
+	t.trailers.link.counts, t.trailers.responded = &t.rejected, t.responded
 	return t, nil
 }
 
-// transportOf returns a transport without another one for requests with trailers.
-func transportOf(options codec.TransportOptions) *Transport {
+// newPool returns a transport without another one for requests with trailers.
+func newPool(options codec.TransportOptions) *Transport {
 	t := &Transport{options: options, eng: options.Engine, responded: new(atomic.Int64)}
 	t.link = linkOptions{
-		client: true, counts: &t.refused,
+		client: true, counts: &t.rejected,
 		headerBytes: options.MaxHeadBytes, fields: options.MaxFields,
 		streams: options.MaxStreamsPerConn, window: options.StreamWindow,
 		headTimeout: options.WriteTimeout, bodyTimeout: options.WriteTimeout, writeTimeout: options.WriteTimeout,
@@ -86,13 +86,13 @@ func (t *Transport) close() {
 	t.mu.Lock()
 	t.closed = true
 	for _, w := range t.queue {
-		w.settle(nil, errClosed())
+		w.resolve(nil, errClosed())
 	}
 	conns := t.conns
 	t.conns, t.queue = nil, nil
 	var unused []*upstreamConn
 	for _, c := range conns {
-		c.leaving = true
+		c.retired = true
 		if c.reserved == 0 {
 			unused = append(unused, c)
 		}
@@ -101,7 +101,7 @@ func (t *Transport) close() {
 	t.cancel()
 	t.dials.Wait()
 	for _, c := range unused {
-		c.leave()
+		c.closeUnused()
 	}
 	for _, c := range unused {
 		<-c.done
@@ -121,7 +121,7 @@ func (t *Transport) count(stats *codec.TransportStats) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	stats.Open += t.sockets
-	stats.InFlight += t.flying
+	stats.InFlight += t.inFlight
 	for _, c := range t.conns {
 		if c.reserved == 0 {
 			stats.Idle++
@@ -129,9 +129,9 @@ func (t *Transport) count(stats *codec.TransportStats) {
 	}
 }
 
-// maxRepeats bounds how often an exchange is tried on another connection after
+// maxRetries bounds how often an exchange is tried on another connection after
 // its connection ended without taking it.
-const maxRepeats = 2
+const maxRetries = 2
 
 // RoundTrip implements [exchange.Transport].
 func (t *Transport) RoundTrip(x *exchange.Exchange) error {
@@ -143,12 +143,12 @@ func (t *Transport) RoundTrip(x *exchange.Exchange) error {
 		if failure != nil {
 			return failure
 		}
-		call := t.newCall(c, x)
-		if failure = call.roundTrip(); failure == nil {
+		ur := t.newRequest(c, x)
+		if failure = ur.roundTrip(); failure == nil {
 			return nil
 		}
-		call.finish()
-		if n == maxRepeats || failure.Wrote || failure.Fault != exchange.FaultUpstream || failure.Timeout {
+		ur.finish()
+		if n == maxRetries || failure.Wrote || failure.Fault != exchange.FaultUpstream || failure.Timeout {
 			return failure
 		}
 	}

@@ -26,8 +26,8 @@ func addWebSocketKey(fields *exchange.Fields) {
 	fields.Add(webSocketKey, base64.StdEncoding.EncodeToString(nonce[:]))
 }
 
-// webSocketAnswer is the accept that belongs to a key.
-func webSocketAnswer(key string) string {
+// webSocketAcceptFor is the accept that belongs to a key.
+func webSocketAcceptFor(key string) string {
 	sum := sha1.Sum([]byte(key + webSocketGUID))
 	return base64.StdEncoding.EncodeToString(sum[:])
 }

@@ -206,15 +206,15 @@ func TestWindowGrowsForQuickReaders(t *testing.T) {
 // little ahead.
 func TestShortMemory(t *testing.T) {
 	r := newRig(t, codec.ServerOptions{Handler: handler{serve: echo}})
-	r.engine.Buffered.Store(heldMost + 1)
+	r.engine.Buffered.Store(maxBuffered + 1)
 	client := dialRaw(t, r.address)
 	client.headers(1, false, post()...)
-	client.check(client.framer.WriteData(1, false, make([]byte, shortWindow)))
-	if e := client.await(http2.FrameWindowUpdate); e.more > shortWindow {
+	client.check(client.framer.WriteData(1, false, make([]byte, lowMemoryWindow)))
+	if e := client.await(http2.FrameWindowUpdate); e.more > lowMemoryWindow {
 		t.Errorf("got %+v", e) // there is none in the greeting
 	}
 	client.check(client.framer.WriteData(1, true, nil))
-	if got := client.response(1); len(got.body) != shortWindow {
+	if got := client.response(1); len(got.body) != lowMemoryWindow {
 		t.Errorf("%d bytes came back", len(got.body))
 	}
 
@@ -230,8 +230,8 @@ func TestShortMemory(t *testing.T) {
 	if got := client.response(1); len(got.body) != sent {
 		t.Errorf("%d bytes came back", len(got.body))
 	}
-	if held := r.engine.Buffered.Load(); held != heldMost+1 {
-		t.Errorf("%d bytes are held", held-heldMost-1)
+	if held := r.engine.Buffered.Load(); held != maxBuffered+1 {
+		t.Errorf("%d bytes are held", held-maxBuffered-1)
 	}
 }
 
@@ -250,7 +250,7 @@ func TestMemoryIsVeryShort(t *testing.T) {
 	}
 	greedy.sync()
 	modest.sync()
-	r.engine.Buffered.Add(2 * heldMost)
+	r.engine.Buffered.Add(2 * maxBuffered)
 	for id := uint32(3); id < 13; id += 2 {
 		greedy.headers(id, false, post()...)
 		greedy.check(greedy.framer.WriteData(id, false, make([]byte, maxFrame)))

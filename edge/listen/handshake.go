@@ -21,16 +21,16 @@ const (
 	preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 )
 
-// plain reports whether connections need nothing before the codec.
-func (l *Listener) plain() bool {
+// skipsHandshake reports whether connections need nothing before the codec.
+func (l *Listener) skipsHandshake() bool {
 	return l.opts.TLS == nil && l.opts.HTTP2 == nil && len(l.opts.ProxyFrom) == 0
 }
 
-// greet does what comes before the codec. It returns the connection to serve
+// handshake does what comes before the codec. It returns the connection to serve
 // and its codec, nil when the connection is not to be served.
-func (l *Listener) greet(conn *net.TCPConn, info *exchange.Conn) (net.Conn, Codec) {
-	l.begin(conn)
-	defer l.finish(conn)
+func (l *Listener) handshake(conn *net.TCPConn, info *exchange.Conn) (net.Conn, Codec) {
+	l.beginHandshake(conn)
+	defer l.endHandshake(conn)
 	if len(l.opts.ProxyFrom) > 0 {
 		if err := l.readProxy(conn, info); err != nil {
 			l.countFailure(stageProxy, err)
@@ -44,7 +44,7 @@ func (l *Listener) greet(conn *net.TCPConn, info *exchange.Conn) (net.Conn, Code
 		if err := secure.Handshake(); err != nil {
 			l.countFailure(stageTLS, err)
 			if first, ok := errors.AsType[tls.RecordHeaderError](err); ok && beginsHTTP1(first.RecordHeader) {
-				_, _ = io.WriteString(conn, cleartextRefused) // who does not read it sees the end
+				_, _ = io.WriteString(conn, httpsRequired) // who does not read it sees the end
 			}
 			return nil, nil
 		}
@@ -66,31 +66,31 @@ func (l *Listener) greet(conn *net.TCPConn, info *exchange.Conn) (net.Conn, Code
 	return ready, codec
 }
 
-// cleartextRefused is sent to clients that use http where https is needed, as net/http
+// httpsRequired is sent to clients that use http where https is needed, as net/http
 // and nginx do.
-const cleartextRefused = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\nThis port needs HTTPS: use a URL that begins with https://\n"
+const httpsRequired = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\nThis port needs HTTPS: use a URL that begins with https://\n"
 
 // beginsHTTP1 reports whether the first bytes of a connection are those of a usual request.
 func beginsHTTP1(first [5]byte) bool {
 	return slices.Contains([]string{"GET /", "HEAD ", "POST ", "PUT /", "PATCH", "DELET", "OPTIO"}, string(first[:]))
 }
 
-// begin sets how long a connection may take until a codec has it.
-func (l *Listener) begin(conn net.Conn) {
+// beginHandshake sets how long a connection may take until a codec has it.
+func (l *Listener) beginHandshake(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.greeting[conn] = struct{}{}
+	l.handshaking[conn] = struct{}{}
 	within := l.opts.HeadTimeout
 	if l.closed {
-		within = min(within, lastGreeting)
+		within = min(within, closingHandshakeTimeout)
 	}
 	_ = conn.SetDeadline(time.Now().Add(within)) // if it is closed already, reading says so
 }
 
-func (l *Listener) finish(conn net.Conn) {
+func (l *Listener) endHandshake(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.greeting, conn)
+	delete(l.handshaking, conn)
 	_ = conn.SetDeadline(time.Time{}) // as above
 }
 

@@ -101,13 +101,13 @@ type Listener struct {
 	ids      uint64 // of Run
 	open     atomic.Int64
 	accepted atomic.Uint64
-	refused  atomic.Uint64
+	rejected atomic.Uint64
 	failed   atomic.Uint64
 	serving  sync.WaitGroup
 
-	mu       sync.Mutex
-	closed   bool                  // mu
-	greeting map[net.Conn]struct{} // mu; the connections that no codec has yet
+	mu          sync.Mutex
+	closed      bool                  // mu
+	handshaking map[net.Conn]struct{} // mu; the connections that no codec has yet
 }
 
 // Stats counts since the start, and what is open now.
@@ -124,7 +124,7 @@ func Open(ctx context.Context, opts Options) (*Listener, error) {
 		return nil, err
 	}
 	opts.HeadTimeout = cmp.Or(opts.HeadTimeout, 10*time.Second)
-	l := &Listener{opts: opts, failures: newFailureCounter(opts.Name), greeting: make(map[net.Conn]struct{})}
+	l := &Listener{opts: opts, failures: newFailureCounter(opts.Name), handshaking: make(map[net.Conn]struct{})}
 	if opts.Registerer != nil {
 		if err := opts.Registerer.Register(l.failures); err != nil {
 			return nil, fmt.Errorf("register metrics of listener %s: %w", opts.Name, err)
@@ -145,18 +145,18 @@ func (l *Listener) Address() net.Addr { return l.socket.Addr() }
 
 // Stats returns the counters.
 func (l *Listener) Stats() Stats {
-	return Stats{Open: l.open.Load(), Accepted: l.accepted.Load(), Rejected: l.refused.Load(), Failed: l.failed.Load()}
+	return Stats{Open: l.open.Load(), Accepted: l.accepted.Load(), Rejected: l.rejected.Load(), Failed: l.failed.Load()}
 }
 
 const (
-	// lastHandshakes is how long connections that have begun may take to be complete
+	// closingConnectGrace is how long connections that have begun may take to be complete
 	// when the listener closes: a round trip to a load balancer, many times over.
-	lastHandshakes = 100 * time.Millisecond
-	// lastAccepts bounds how long Run may take to accept them, if it runs.
-	lastAccepts = time.Second
-	// lastGreeting is how long clients may take then for what comes before the first
+	closingConnectGrace = 100 * time.Millisecond
+	// closingAcceptTimeout bounds how long Run may take to accept them, if it runs.
+	closingAcceptTimeout = time.Second
+	// closingHandshakeTimeout is how long clients may take then for what comes before the first
 	// request.
-	lastGreeting = 3 * time.Second
+	closingHandshakeTimeout = 3 * time.Second
 )
 
 // Close stops accepting. Closing a socket resets the connections in its backlog, and the
@@ -171,17 +171,17 @@ func (l *Listener) Close() error {
 	if closed {
 		return nil
 	}
-	if socket.RefuseNew(l.socket) == nil { // else it is closed as it is
-		time.Sleep(lastHandshakes)
-		for end := time.Now().Add(lastAccepts); socket.Backlog(l.socket) > 0 && time.Now().Before(end); {
+	if socket.IgnoreNew(l.socket) == nil { // else it is closed as it is
+		time.Sleep(closingConnectGrace)
+		for end := time.Now().Add(closingAcceptTimeout); socket.Backlog(l.socket) > 0 && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
 	}
 	err := l.socket.Close()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for conn := range l.greeting {
-		_ = conn.SetDeadline(time.Now().Add(lastGreeting)) // it fails on a closed connection only
+	for conn := range l.handshaking {
+		_ = conn.SetDeadline(time.Now().Add(closingHandshakeTimeout)) // it fails on a closed connection only
 	}
 	if err != nil {
 		return fmt.Errorf("close data listener: %w", err)
@@ -193,18 +193,18 @@ func (l *Listener) Close() error {
 // codec's drain ends them. An error is one that accepting cannot recover from.
 func (l *Listener) Run() error {
 	defer l.serving.Wait()
-	pause := pause{}
+	var delay backoff
 	for {
 		conn, err := l.socket.AcceptTCP()
 		switch {
 		case err == nil:
-			pause.reset()
+			delay.reset()
 			l.serve(conn)
 		case errors.Is(err, net.ErrClosed):
 			return nil
 		case temporary(err):
 			l.failed.Add(1)
-			wait := pause.next()
+			wait := delay.next()
 			l.opts.Log.Warn("cannot accept connections, retrying", "error", err, "backoff", wait)
 			time.Sleep(wait) // the descriptors that are missing come back as connections end
 		default:
@@ -218,32 +218,32 @@ func (l *Listener) serve(conn *net.TCPConn) {
 	info := exchange.Conn{ID: l.ids, Remote: addrPort(conn.RemoteAddr()), Local: addrPort(conn.LocalAddr())}
 	if l.open.Add(1) > int64(l.opts.MaxConnections) || l.opts.Gate != nil && !l.opts.Gate.Enter(conn, info) {
 		l.open.Add(-1)
-		l.refused.Add(1)
+		l.rejected.Add(1)
 		_ = conn.Close() // nobody is there to be told
 		return
 	}
 	l.accepted.Add(1)
-	if l.plain() {
-		l.serving.Go(func() { l.hand(conn, l.opts.HTTP1, info) })
+	if l.skipsHandshake() {
+		l.serving.Go(func() { l.runCodec(conn, l.opts.HTTP1, info) })
 		return
 	}
 	l.serving.Go(func() {
 		var ready net.Conn
 		var codec Codec
-		l.opts.OnPanic.Do(func() { ready, codec = l.greet(conn, &info) })
+		l.opts.OnPanic.Do(func() { ready, codec = l.handshake(conn, &info) })
 		if codec == nil {
 			l.end(conn, info.ID) // what went wrong has been counted
 			return
 		}
 		// Greeting has made this goroutine's stack large. The connection, which may
 		// be idle for long, gets a small one.
-		l.serving.Go(func() { l.hand(ready, codec, info) })
+		l.serving.Go(func() { l.runCodec(ready, codec, info) })
 	})
 }
 
-// hand has a codec serve a connection. The codecs recover from panics over
+// runCodec has a codec serve a connection. The codecs recover from panics over
 // requests. Any other panic ends this connection alone.
-func (l *Listener) hand(conn net.Conn, codec Codec, info exchange.Conn) {
+func (l *Listener) runCodec(conn net.Conn, codec Codec, info exchange.Conn) {
 	defer l.end(conn, info.ID)
 	defer l.opts.OnPanic.Recover()
 	codec.ServeConn(conn, info)
@@ -279,12 +279,12 @@ func temporary(err error) bool {
 	}, errno)
 }
 
-// pause grows from 5 ms to 1 s while accepting keeps failing, as net/http's.
-type pause struct{ current time.Duration }
+// backoff grows from 5 ms to 1 s while accepting keeps failing, as net/http's.
+type backoff struct{ current time.Duration }
 
-func (p *pause) next() time.Duration {
+func (p *backoff) next() time.Duration {
 	p.current = min(max(2*p.current, 5*time.Millisecond), time.Second)
 	return p.current
 }
 
-func (p *pause) reset() { p.current = 0 }
+func (p *backoff) reset() { p.current = 0 }

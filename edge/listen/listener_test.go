@@ -119,7 +119,7 @@ func TestAcceptErrors(t *testing.T) {
 	if temporary(syscall.EBADF) || temporary(io.EOF) {
 		t.Error("an error of the listener itself would be retried for ever")
 	}
-	p := pause{}
+	p := backoff{}
 	first := p.next()
 	for range 20 {
 		p.next()

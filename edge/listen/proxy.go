@@ -38,9 +38,9 @@ var (
 // malformed says what is wrong with a header.
 func malformed(what string) error { return fmt.Errorf("%w: %s", errMalformed, what) }
 
-// proxied are the addresses that a header names; the zero value, where it
+// proxyAddresses are the addresses that a header names; the zero value, where it
 // names none, leaves those of the connection.
-type proxied struct {
+type proxyAddresses struct {
 	source, destination netip.AddrPort
 }
 
@@ -79,7 +79,7 @@ func (l *Listener) readProxy(conn *net.TCPConn, info *exchange.Conn) error {
 // more is needed to tell.
 func proxyLength(seen []byte) (int, error) {
 	switch {
-	case hasBegun(seen, proxySignature):
+	case matchesSoFar(seen, proxySignature):
 		if len(seen) < proxyFixed {
 			return 0, nil
 		}
@@ -88,7 +88,7 @@ func proxyLength(seen []byte) (int, error) {
 			return 0, malformed("too long")
 		}
 		return length, nil
-	case hasBegun(seen, proxyText):
+	case matchesSoFar(seen, proxyText):
 		if end := bytes.IndexByte(seen[:min(len(seen), maxProxyText)], '\n'); end >= 0 {
 			return end + 1, nil
 		}
@@ -101,45 +101,45 @@ func proxyLength(seen []byte) (int, error) {
 	}
 }
 
-// hasBegun reports whether seen is text as far as both go.
-func hasBegun(seen []byte, text string) bool {
+// matchesSoFar reports whether seen is text as far as both go.
+func matchesSoFar(seen []byte, text string) bool {
 	n := min(len(seen), len(text))
 	return string(seen[:n]) == text[:n]
 }
 
 // parseProxy reads a whole header.
-func parseProxy(header []byte) (proxied, error) {
+func parseProxy(header []byte) (proxyAddresses, error) {
 	if bytes.HasPrefix(header, []byte(proxySignature)) {
 		return parseProxyBinary(header)
 	}
 	return parseProxyText(string(header))
 }
 
-func parseProxyText(header string) (proxied, error) {
+func parseProxyText(header string) (proxyAddresses, error) {
 	line, ok := strings.CutSuffix(header, "\r\n")
 	if !ok || strings.ContainsAny(line, "\r\n") {
-		return proxied{}, malformed("no line end")
+		return proxyAddresses{}, malformed("no line end")
 	}
 	rest, ok := strings.CutPrefix(line, proxyText)
 	if !ok {
-		return proxied{}, malformed("no header")
+		return proxyAddresses{}, malformed("no header")
 	}
 	if rest == "UNKNOWN" || strings.HasPrefix(rest, "UNKNOWN ") {
-		return proxied{}, nil // what follows is to be ignored
+		return proxyAddresses{}, nil // what follows is to be ignored
 	}
 	fields := strings.Split(rest, " ")
 	if len(fields) != 5 || fields[0] != "TCP4" && fields[0] != "TCP6" {
-		return proxied{}, malformed("not a family, two addresses and two ports")
+		return proxyAddresses{}, malformed("not a family, two addresses and two ports")
 	}
 	source, err := textAddress(fields[0], fields[1], fields[3])
 	if err != nil {
-		return proxied{}, err
+		return proxyAddresses{}, err
 	}
 	destination, err := textAddress(fields[0], fields[2], fields[4])
 	if err != nil {
-		return proxied{}, err
+		return proxyAddresses{}, err
 	}
-	return proxied{source, destination}, nil
+	return proxyAddresses{source, destination}, nil
 }
 
 func textAddress(family, address, port string) (netip.AddrPort, error) {
@@ -154,20 +154,20 @@ func textAddress(family, address, port string) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ip.Unmap(), uint16(number)), nil
 }
 
-func parseProxyBinary(header []byte) (proxied, error) {
+func parseProxyBinary(header []byte) (proxyAddresses, error) {
 	if len(header) < proxyFixed || len(header) != proxyFixed+int(binary.BigEndian.Uint16(header[proxyFixed-2:])) {
-		return proxied{}, malformed("length")
+		return proxyAddresses{}, malformed("length")
 	}
 	versionAndCommand, familyAndTransport, rest := header[12], header[13], header[proxyFixed:]
 	if versionAndCommand>>4 != 2 {
-		return proxied{}, malformed("version")
+		return proxyAddresses{}, malformed("version")
 	}
 	switch versionAndCommand & 0xf {
 	case 0: // LOCAL: the proxy itself, for instance its health check
-		return proxied{}, nil
+		return proxyAddresses{}, nil
 	case 1: // PROXY
 	default:
-		return proxied{}, malformed("command")
+		return proxyAddresses{}, malformed("command")
 	}
 	size := 0 // of an IP address
 	addresses := 0
@@ -180,27 +180,27 @@ func parseProxyBinary(header []byte) (proxied, error) {
 	case 0x31: // a Unix socket, which has no address here
 		addresses = 216
 	default: // unknown, or not of a stream
-		return proxied{}, malformed("family or transport")
+		return proxyAddresses{}, malformed("family or transport")
 	}
 	if len(rest) < addresses {
-		return proxied{}, malformed("addresses cut short")
+		return proxyAddresses{}, malformed("addresses cut short")
 	}
-	if familyAndTransport != 0x00 && !wholeExtensions(rest[addresses:]) {
-		return proxied{}, malformed("extensions")
+	if familyAndTransport != 0x00 && !validTLVs(rest[addresses:]) {
+		return proxyAddresses{}, malformed("extensions")
 	}
 	if size == 0 {
-		return proxied{}, nil
+		return proxyAddresses{}, nil
 	}
 	address := func(at, port int) netip.AddrPort {
 		ip, _ := netip.AddrFromSlice(rest[at : at+size]) // size is one of an address
 		return netip.AddrPortFrom(ip.Unmap(), binary.BigEndian.Uint16(rest[port:]))
 	}
-	return proxied{address(0, 2*size), address(size, 2*size+2)}, nil
+	return proxyAddresses{address(0, 2*size), address(size, 2*size+2)}, nil
 }
 
-// wholeExtensions reports whether b is a list of type, length and value. What
+// validTLVs reports whether b is a list of type, length and value. What
 // they say is not used.
-func wholeExtensions(b []byte) bool {
+func validTLVs(b []byte) bool {
 	for len(b) > 0 {
 		if len(b) < 3 {
 			return false

@@ -18,38 +18,38 @@ const (
 	// MaxUnauthenticated bounds those whose client has not shown who it is. At 2,000 TLS
 	// handshakes per second it is half a second's work.
 	MaxUnauthenticated = 1024
-	// maxLooks is how many connections are looked at to find one that can make room.
-	maxLooks = 16
-	// patience is how long a client may take for the next step of its TLS handshake when others
+	// maxCandidates is how many connections are looked at to find one that can make room.
+	maxCandidates = 16
+	// stallTimeout is how long a client may take for the next step of its TLS handshake when others
 	// need its place: several round trips, and a repeated packet.
-	patience = time.Second
+	stallTimeout = time.Second
 )
 
 // Slots shares the connections of a listener among its clients. Those that have not shown who
 // they are, by a token or a certificate, have their own part of them. Of the others, the owner
 // with most connections makes room if there are too many.
 type Slots struct {
-	limit        int  // of connections
-	maxStrangers int  // of limit
-	secure       bool // the listener has TLS
+	limit              int  // of connections
+	maxUnauthenticated int  // of limit
+	secure             bool // the listener has TLS
 
-	mu           sync.Mutex
-	strangers    []stranger             // mu; the oldest first
-	clients      *clients.Counts        // mu; of strangers
-	identified   map[uint64]*identified // mu; by the connection's number
-	owners       map[string]int         // mu; number of identified connections
-	replacements uint64                 // mu; connections that had to make room for others
+	mu              sync.Mutex
+	unauthenticated []pendingConn         // mu; the oldest first
+	clients         *clients.Counts       // mu; of strangers
+	authenticated   map[uint64]*ownedConn // mu; by the connection's number
+	owners          map[string]int        // mu; number of identified connections
+	evictions       uint64                // mu; connections that had to make room for others
 }
 
-// stranger is a connection whose client has not shown who it is.
-type stranger struct {
+// pendingConn is a connection whose client has not shown who it is.
+type pendingConn struct {
 	id     uint64
 	client netip.Addr
 	conn   net.Conn
 }
 
-// identified is a connection whose client has shown who it is.
-type identified struct {
+// ownedConn is a connection whose client has shown who it is.
+type ownedConn struct {
 	conn  net.Conn
 	owner string
 	busy  bool // with a request
@@ -62,64 +62,64 @@ var _ Gate = (*Slots)(nil)
 // listener has TLS.
 func NewSlots(limit int, secure bool) *Slots {
 	return &Slots{
-		limit: limit, maxStrangers: min(MaxUnauthenticated, limit/2), secure: secure,
-		clients: clients.New(), identified: make(map[uint64]*identified), owners: make(map[string]int),
+		limit: limit, maxUnauthenticated: min(MaxUnauthenticated, limit/2), secure: secure,
+		clients: clients.New(), authenticated: make(map[uint64]*ownedConn), owners: make(map[string]int),
 	}
 }
 
 // Enter implements [Gate]. At a limit, an older connection has to make room: new
 // ones are mostly those that have something to say.
 func (p *Slots) Enter(conn net.Conn, info exchange.Conn) bool {
-	old, entered := p.enter(stranger{info.ID, info.Remote.Addr(), conn})
+	old, entered := p.enter(pendingConn{info.ID, info.Remote.Addr(), conn})
 	if old != nil {
 		_ = old.Close() // its client connects again, if it is a good one
 	}
 	return entered
 }
 
-func (p *Slots) enter(s stranger) (old net.Conn, entered bool) {
+func (p *Slots) enter(s pendingConn) (old net.Conn, entered bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case len(p.strangers) >= p.maxStrangers:
-		n := p.replaceable(s.client)
+	case len(p.unauthenticated) >= p.maxUnauthenticated:
+		n := p.evictionCandidate(s.client)
 		if n < 0 {
 			return nil, false
 		}
-		old = p.strangers[n].conn
+		old = p.unauthenticated[n].conn
 		p.remove(n)
-		p.replacements++
-	case len(p.strangers)+len(p.identified) >= p.limit:
+		p.evictions++
+	case len(p.unauthenticated)+len(p.authenticated) >= p.limit:
 		id := p.ofLargestOwner()
-		old = p.identified[id].conn
-		p.forget(id)
-		p.replacements++
+		old = p.authenticated[id].conn
+		p.release(id)
+		p.evictions++
 	}
-	p.strangers = append(p.strangers, s)
+	p.unauthenticated = append(p.unauthenticated, s)
 	p.clients.Add(s.client)
 	return old, true
 }
 
-// replaceable returns the place of the connection that has to make room for a new one of client; -1:
+// evictionCandidate returns the place of the connection that has to make room for a new one of client; -1:
 // there is none. It is of those who have most, and if possible one that waits for its client: on
 // cleartext, a request arrives with its connection, and behind TLS a client has patience for each
 // step. If nobody has more than client would have, it must be such a one. Otherwise none of the
 // clients would finish their handshake if too many connect at once, as after the restart of an edge.
-func (p *Slots) replaceable(client netip.Addr) int {
+func (p *Slots) evictionCandidate(client netip.Addr) int {
 	among, more := p.clients.Largest(client)
 	oldest, looked := -1, 0
-	for n := range p.strangers {
-		other := &p.strangers[n]
+	for n := range p.unauthenticated {
+		other := &p.unauthenticated[n]
 		if !among(other.client) {
 			continue
 		}
-		if p.secure && socket.Stalled(other.conn, patience) || !p.secure && socket.Unread(other.conn) == 0 {
+		if p.secure && socket.Stalled(other.conn, stallTimeout) || !p.secure && socket.Unread(other.conn) == 0 {
 			return n
 		}
 		if more && oldest < 0 {
 			oldest = n
 		}
-		if looked++; looked == maxLooks {
+		if looked++; looked == maxCandidates {
 			break
 		}
 	}
@@ -131,12 +131,12 @@ func (p *Slots) replaceable(client netip.Addr) int {
 func (p *Slots) ofLargestOwner() (id uint64) {
 	most := slices.Max(slices.Collect(maps.Values(p.owners)))
 	looked := 0
-	for other, c := range p.identified {
+	for other, c := range p.authenticated {
 		if p.owners[c.owner] < most {
 			continue
 		}
 		id = other
-		if looked++; !c.busy || looked == maxLooks {
+		if looked++; !c.busy || looked == maxCandidates {
 			break
 		}
 	}
@@ -149,26 +149,26 @@ func (p *Slots) ofLargestOwner() (id uint64) {
 func (p *Slots) Authenticate(id uint64, owner string) (keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c := p.identified[id]
+	c := p.authenticated[id]
 	if c == nil {
-		n, found := p.stranger(id)
+		n, found := p.indexOf(id)
 		if !found {
 			return false // it had to make room
 		}
-		c = &identified{conn: p.strangers[n].conn}
+		c = &ownedConn{conn: p.unauthenticated[n].conn}
 	}
-	p.forget(id)
+	p.release(id)
 	c.owner, c.busy = owner, true
-	p.identified[id] = c
+	p.authenticated[id] = c
 	p.owners[owner]++
-	return len(p.identified) <= p.limit-p.maxStrangers || p.owners[owner] < slices.Max(slices.Collect(maps.Values(p.owners)))
+	return len(p.authenticated) <= p.limit-p.maxUnauthenticated || p.owners[owner] < slices.Max(slices.Collect(maps.Values(p.owners)))
 }
 
 // SetIdle notes that the request of a connection has ended.
 func (p *Slots) SetIdle(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c := p.identified[id]; c != nil {
+	if c := p.authenticated[id]; c != nil {
 		c.busy = false
 	}
 }
@@ -177,7 +177,7 @@ func (p *Slots) SetIdle(id uint64) {
 func (p *Slots) Reset(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c := p.identified[id]; c != nil {
+	if c := p.authenticated[id]; c != nil {
 		socket.Reset(c.conn)
 	}
 }
@@ -191,7 +191,7 @@ func (p *Slots) CloseUnless(valid func(owner string) bool) {
 		if valid(owner) {
 			continue
 		}
-		for _, c := range p.identified {
+		for _, c := range p.authenticated {
 			if c.owner == owner && c.busy {
 				_ = c.conn.Close() // nobody is left to be told
 			}
@@ -203,36 +203,36 @@ func (p *Slots) CloseUnless(valid func(owner string) bool) {
 func (p *Slots) Leave(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.forget(id)
+	p.release(id)
 }
 
-// forget is called with the lock held. It does nothing if the connection had to make room.
-func (p *Slots) forget(id uint64) {
-	if n, found := p.stranger(id); found {
+// release is called with the lock held. It does nothing if the connection had to make room.
+func (p *Slots) release(id uint64) {
+	if n, found := p.indexOf(id); found {
 		p.remove(n)
 	}
-	if c := p.identified[id]; c != nil {
-		delete(p.identified, id)
+	if c := p.authenticated[id]; c != nil {
+		delete(p.authenticated, id)
 		if p.owners[c.owner]--; p.owners[c.owner] == 0 {
 			delete(p.owners, c.owner)
 		}
 	}
 }
 
-// stranger returns the place of a connection among the strangers.
-func (p *Slots) stranger(id uint64) (n int, found bool) {
-	return slices.BinarySearchFunc(p.strangers, id, func(s stranger, id uint64) int { return cmp.Compare(s.id, id) })
+// indexOf returns the place of a connection among the strangers.
+func (p *Slots) indexOf(id uint64) (n int, found bool) {
+	return slices.BinarySearchFunc(p.unauthenticated, id, func(s pendingConn, id uint64) int { return cmp.Compare(s.id, id) })
 }
 
 // remove is called with the lock held.
 func (p *Slots) remove(n int) {
-	p.clients.Remove(p.strangers[n].client)
-	p.strangers = slices.Delete(p.strangers, n, n+1)
+	p.clients.Remove(p.unauthenticated[n].client)
+	p.unauthenticated = slices.Delete(p.unauthenticated, n, n+1)
 }
 
 // Evictions returns the number of connections that had to make room for others.
 func (p *Slots) Evictions() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.replacements
+	return p.evictions
 }

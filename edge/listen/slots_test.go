@@ -31,14 +31,14 @@ func TestPlacesOfManyClients(t *testing.T) {
 			t.Fatalf("connection %d is refused", n)
 		}
 	}
-	if len(p.strangers) != MaxUnauthenticated || p.Evictions() != id-MaxUnauthenticated {
-		t.Errorf("%d strangers, %d replaced", len(p.strangers), p.Evictions())
+	if len(p.unauthenticated) != MaxUnauthenticated || p.Evictions() != id-MaxUnauthenticated {
+		t.Errorf("%d strangers, %d replaced", len(p.unauthenticated), p.Evictions())
 	}
 	for n := range id {
 		p.Leave(n + 1)
 	}
-	if len(p.strangers) != 0 {
-		t.Errorf("left behind: %d strangers", len(p.strangers))
+	if len(p.unauthenticated) != 0 {
+		t.Errorf("left behind: %d strangers", len(p.unauthenticated))
 	}
 }
 
@@ -68,7 +68,7 @@ func TestPlacesOfOwners(t *testing.T) {
 			t.Errorf("connection %d of another owner does not stay open", n)
 		}
 	}
-	if p.identified[busy] == nil {
+	if p.authenticated[busy] == nil {
 		t.Error("a connection with a request had to make room although others were idle")
 	}
 	if p.owners["many"] != limit/2+1 || p.Evictions() != limit/2-1 {
@@ -77,7 +77,7 @@ func TestPlacesOfOwners(t *testing.T) {
 	for n := range id {
 		p.Leave(n + 1)
 	}
-	if len(p.identified) != 0 || len(p.owners) != 0 {
+	if len(p.authenticated) != 0 || len(p.owners) != 0 {
 		t.Errorf("left behind: %v", p.owners)
 	}
 }

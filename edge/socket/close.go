@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// LastRead is how long a client may take to read a last response that its system has
+// LingerTimeout is how long a client may take to read a last response that its system has
 // received (nginx: lingering_timeout).
-const LastRead = 5 * time.Second
+const LingerTimeout = 5 * time.Second
 
 const (
 	// lingerTotal bounds Linger (nginx: lingering_time).
@@ -29,9 +29,9 @@ func belowTLS(conn net.Conn) net.Conn {
 	return conn
 }
 
-// Sever closes a connection without the closing alert of TLS. Writing that can take
+// CloseTCP closes a connection without the closing alert of TLS. Writing that can take
 // crypto/tls 5 s if the peer does not read.
-func Sever(conn net.Conn) {
+func CloseTCP(conn net.Conn) {
 	_ = belowTLS(conn).Close() // nobody is left to be told
 }
 
@@ -41,14 +41,14 @@ func Reset(conn net.Conn) {
 	if tcp, ok := belowTLS(conn).(interface{ SetLinger(seconds int) error }); ok {
 		_ = tcp.SetLinger(0) // it fails on a closed connection only
 	}
-	Sever(conn)
+	CloseTCP(conn)
 }
 
 // CloseNow closes a connection without waiting. TLS sends its closing alert only if
 // the peer has received everything before it.
 func CloseNow(conn net.Conn) {
 	if Unacknowledged(conn) > 0 {
-		Sever(conn)
+		CloseTCP(conn)
 		return
 	}
 	_ = conn.Close() // nobody is left to be told
@@ -59,14 +59,14 @@ func CloseNow(conn net.Conn) {
 // socket that has unread bytes resets the connection (RFC 9112, section 9.6).
 //
 // The peer may take as long as patience. That time starts again while its system has
-// not acknowledged everything, up to 30 s. [Sever] ends the wait.
-func Linger(conn net.Conn, buf []byte, patience time.Duration) {
+// not acknowledged everything, up to 30 s. [CloseTCP] ends the wait.
+func Linger(conn net.Conn, buf []byte, timeout time.Duration) {
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
 	began := time.Now()
-	until := began.Add(patience)
+	until := began.Add(timeout)
 	for total := 0; time.Since(began) < lingerTotal; {
 		if conn.SetReadDeadline(until) != nil {
 			return
@@ -77,7 +77,7 @@ func Linger(conn net.Conn, buf []byte, patience time.Duration) {
 		}
 		switch {
 		case Unacknowledged(conn) > 0:
-			until = time.Now().Add(patience)
+			until = time.Now().Add(timeout)
 		case err != nil && !time.Now().Before(until): // else it was the deadline of an earlier wait
 			return
 		}

@@ -100,7 +100,7 @@ func Unreachable(conn net.Conn) (lost bool) {
 // Stalled reports whether the peer has not sent anything yet, or nothing for as long as patience
 // although all that it has sent was read, and answered if it was to be. It also works for TLS
 // connections.
-func Stalled(conn net.Conn, patience time.Duration) (stalled bool) {
+func Stalled(conn net.Conn, timeout time.Duration) (stalled bool) {
 	_ = control(conn, func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		if err != nil { // the connection is closed, or is not TCP
@@ -108,7 +108,7 @@ func Stalled(conn net.Conn, patience time.Duration) (stalled bool) {
 		}
 		unread, err := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
 		quiet := time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
-		stalled = info.Bytes_received == 0 || err == nil && unread == 0 && quiet >= patience
+		stalled = info.Bytes_received == 0 || err == nil && unread == 0 && quiet >= timeout
 	})
 	return stalled
 }
@@ -138,10 +138,10 @@ func PeerGone(conn net.Conn) (gone bool) {
 	return gone || err != nil
 }
 
-// RefuseNew has the system ignore attempts to connect to a listening socket, which has
+// IgnoreNew has the system ignore attempts to connect to a listening socket, which has
 // a filter afterwards. Connections that have begun are completed. Who tries to connect
 // tries again after a second.
-func RefuseNew(listener syscall.Conn) error {
+func IgnoreNew(listener syscall.Conn) error {
 	raw, err := listener.SyscallConn()
 	if err != nil {
 		return err

@@ -12,10 +12,10 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// lastBytes is how long a tunnel may go without moving a byte after one side
+// lingerTimeout is how long a tunnel may go without moving a byte after one side
 // has failed. What that side sent before may still be on its way to the other.
 // nginx gives clients as long when it closes a connection (lingering_timeout).
-const lastBytes = 5 * time.Second
+const lingerTimeout = 5 * time.Second
 
 // Client is the client's side of a tunnel. One goroutine reads and one writes. Waits
 // end with [exchange.ErrTimeout] or [exchange.ErrInterrupted].
@@ -49,7 +49,7 @@ type Options struct {
 // ended, one has failed, or nothing has moved for the idle time. It closes the tunnel
 // and counts the bytes in x.
 func Carry(x *exchange.Exchange, client Client, options Options) *exchange.Error {
-	c := &carrier{
+	c := &pump{
 		Options: options, x: x, client: client, endpoint: x.Response.Tunnel, began: time.Now(),
 		upEnded: make(chan struct{}), downEnded: make(chan struct{}),
 	}
@@ -62,44 +62,44 @@ func Carry(x *exchange.Exchange, client Client, options Options) *exchange.Error
 	return c.failure.Load()
 }
 
-type carrier struct {
+type pump struct {
 	Options
-	x         *exchange.Exchange
-	client    Client
-	endpoint  exchange.Tunnel
-	began     time.Time
-	moved     atomic.Int64 // the time since began at which a byte last moved
-	failure   atomic.Pointer[exchange.Error]
-	finishing atomic.Bool // a direction waits for the other one's last bytes
-	upStopped atomic.Bool // the downward direction has ended the upward one
+	x            *exchange.Exchange
+	client       Client
+	endpoint     exchange.Tunnel
+	began        time.Time
+	lastActivity atomic.Int64 // the time since began at which a byte last moved
+	failure      atomic.Pointer[exchange.Error]
+	finishing    atomic.Bool // a direction waits for the other one's last bytes
+	upStopped    atomic.Bool // the downward direction has ended the upward one
 	// upEnded and downEnded are closed when the direction has ended.
 	upEnded, downEnded chan struct{}
 }
 
 // run runs one direction. A panic ends both, so that no goroutine still uses the
 // exchange when it is over.
-func (c *carrier) run(direction func(), ended chan<- struct{}) {
+func (c *pump) run(direction func(), ended chan<- struct{}) {
 	defer close(ended)
 	if !c.OnPanic.Do(direction) {
 		c.fail(exchange.FaultGateway, exchange.ErrPanicked)
 	}
 }
 
-func (c *carrier) touch() { c.moved.Store(int64(time.Since(c.began))) }
+func (c *pump) touch() { c.lastActivity.Store(int64(time.Since(c.began))) }
 
-// left returns how much longer the tunnel may go without moving a byte if idle is
+// remaining returns how much longer the tunnel may go without moving a byte if idle is
 // the limit.
-func (c *carrier) left(idle time.Duration) time.Duration {
-	return time.Duration(c.moved.Load()) + idle - time.Since(c.began)
+func (c *pump) remaining(idle time.Duration) time.Duration {
+	return time.Duration(c.lastActivity.Load()) + idle - time.Since(c.began)
 }
 
 // await waits for ended, and ends both directions when nothing has moved for idle.
-func (c *carrier) await(ended <-chan struct{}, idle time.Duration) {
+func (c *pump) await(ended <-chan struct{}, idle time.Duration) {
 	if idle <= 0 {
 		<-ended
 		return
 	}
-	timer := time.NewTimer(c.left(idle))
+	timer := time.NewTimer(c.remaining(idle))
 	defer timer.Stop()
 	for {
 		select {
@@ -107,7 +107,7 @@ func (c *carrier) await(ended <-chan struct{}, idle time.Duration) {
 			return
 		case <-timer.C:
 		}
-		if left := c.left(idle); left > 0 {
+		if left := c.remaining(idle); left > 0 {
 			timer.Reset(left)
 			continue
 		}
@@ -117,8 +117,8 @@ func (c *carrier) await(ended <-chan struct{}, idle time.Duration) {
 	}
 }
 
-// note records a failure; the first one stays.
-func (c *carrier) note(fault exchange.Fault, err error) {
+// recordFailure records a failure; the first one stays.
+func (c *pump) recordFailure(fault exchange.Fault, err error) {
 	if errors.Is(err, exchange.ErrInterrupted) {
 		fault = exchange.FaultGateway // the other direction's is there already, so this is a drain
 	}
@@ -128,8 +128,8 @@ func (c *carrier) note(fault exchange.Fault, err error) {
 }
 
 // fail ends both directions.
-func (c *carrier) fail(fault exchange.Fault, err error) {
-	c.note(fault, err)
+func (c *pump) fail(fault exchange.Fault, err error) {
+	c.recordFailure(fault, err)
 	_ = c.endpoint.Close() // it is given up
 	c.client.Interrupt(err)
 }
@@ -137,32 +137,32 @@ func (c *carrier) fail(fault exchange.Fault, err error) {
 // mayFinish notes that one side takes no more. That side may have sent its last bytes
 // and closed. mayFinish then reports true: the caller waits until the other direction
 // has delivered these.
-func (c *carrier) mayFinish(fault exchange.Fault, err error) bool {
+func (c *pump) mayFinish(fault exchange.Fault, err error) bool {
 	if errors.Is(err, exchange.ErrTimeout) || errors.Is(err, exchange.ErrInterrupted) {
 		c.fail(fault, err) // that side has not closed
 		return false
 	}
-	c.note(fault, err)
+	c.recordFailure(fault, err)
 	c.touch()
 	return !c.finishing.Swap(true) // else the other direction waits for this one
 }
 
 // up carries what the client sends.
-func (c *carrier) up() {
+func (c *pump) up() {
 	for {
 		var wait time.Duration
 		if c.Idle > 0 {
-			wait = max(c.left(c.Idle), 1)
+			wait = max(c.remaining(c.Idle), 1)
 		}
 		piece, err := c.client.Read(wait)
 		switch {
 		case c.upStopped.Load():
 			return
-		case errors.Is(err, exchange.ErrTimeout) && c.left(c.Idle) > 0:
+		case errors.Is(err, exchange.ErrTimeout) && c.remaining(c.Idle) > 0:
 			continue // the other direction is alive
 		case errors.Is(err, io.EOF):
 			if err = c.endpoint.CloseWrite(); err != nil && c.mayFinish(exchange.FaultUpstream, err) {
-				c.await(c.downEnded, lastBytes)
+				c.await(c.downEnded, lingerTimeout)
 			}
 			return
 		case err != nil:
@@ -174,7 +174,7 @@ func (c *carrier) up() {
 		c.x.RequestBytes += int64(n)
 		if err != nil {
 			if !c.upStopped.Load() && c.mayFinish(exchange.FaultUpstream, err) {
-				c.await(c.downEnded, lastBytes)
+				c.await(c.downEnded, lingerTimeout)
 			}
 			return
 		}
@@ -183,7 +183,7 @@ func (c *carrier) up() {
 }
 
 // down carries what the endpoint sends.
-func (c *carrier) down() {
+func (c *pump) down() {
 	for {
 		n, err := c.endpoint.Read(c.Buffer)
 		if n > 0 {
@@ -192,7 +192,7 @@ func (c *carrier) down() {
 			c.x.ResponseBytes += int64(written)
 			if err != nil {
 				if c.mayFinish(exchange.FaultClient, err) {
-					c.drop()
+					c.discardResponse()
 				}
 				return
 			}
@@ -203,14 +203,14 @@ func (c *carrier) down() {
 			continue
 		case errors.Is(err, io.EOF):
 			if err = c.client.CloseWrite(c.Idle); err != nil && c.mayFinish(exchange.FaultClient, err) {
-				c.await(c.upEnded, lastBytes)
+				c.await(c.upEnded, lingerTimeout)
 			}
 		case errors.Is(err, exchange.ErrInterrupted):
 			c.fail(exchange.FaultUpstream, err)
 		default:
 			// Only the upward direction ends: what was written to the client must still
 			// reach it.
-			c.note(exchange.FaultUpstream, err)
+			c.recordFailure(exchange.FaultUpstream, err)
 			c.upStopped.Store(true)
 			c.client.StopReads()
 			_ = c.endpoint.Close() // it is given up
@@ -219,9 +219,9 @@ func (c *carrier) down() {
 	}
 }
 
-// drop reads what the endpoint sends to a client that is gone. The endpoint may have to
+// discardResponse reads what the endpoint sends to a client that is gone. The endpoint may have to
 // write before it reads the client's last bytes.
-func (c *carrier) drop() {
+func (c *pump) discardResponse() {
 	select {
 	case <-c.upEnded:
 		return // it has had these
@@ -235,7 +235,7 @@ func (c *carrier) drop() {
 			}
 		}
 	}, ended)
-	c.await(c.upEnded, lastBytes)
+	c.await(c.upEnded, lingerTimeout)
 	c.touch()
-	c.await(ended, lastBytes)
+	c.await(ended, lingerTimeout)
 }

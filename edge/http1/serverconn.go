@@ -20,11 +20,11 @@ const (
 )
 
 const (
-	// goneAfter is how long an exchange is in progress before the sweeper looks
+	// clientCheckDelay is how long an exchange is in progress before the sweeper looks
 	// whether its client is still there: quick requests never pay for that.
-	goneAfter = 250 * time.Millisecond
-	// goneEvery is the time between two looks.
-	goneEvery = 400 * time.Millisecond
+	clientCheckDelay = 250 * time.Millisecond
+	// clientCheckInterval is the time between two looks.
+	clientCheckInterval = 400 * time.Millisecond
 	// beingChecked stands in servingSince while the sweeper looks.
 	beingChecked = -1
 	// headRoom is what is kept free behind a head, for the body's pieces.
@@ -44,7 +44,7 @@ type serverConn struct {
 	servingSince atomic.Int64
 	checking     sync.Mutex
 	sess         *session
-	lookAt       int64 // the sweeper's: when it looks again
+	nextCheck    int64 // the sweeper's: when it looks again
 	waitFn       func(fd uintptr) bool
 	idle         readControl // shortens the wait for a request
 	ending       atomic.Bool // the last response has been sent: the connection waits for the client to take it
@@ -75,11 +75,11 @@ func (c *serverConn) await(until int64) bool {
 	if c.srv.Draining.Load() {
 		until = codec.Sooner(until, c.graceEnd())
 	}
-	c.limit(until, &c.idle)
+	c.setReadLimit(until, &c.idle)
 	if c.raw == nil {
 		return c.awaitConn()
 	}
-	if err := c.rawRead(c.waitFn); err != nil && !c.arrivedLast(err) {
+	if err := c.rawRead(c.waitFn); err != nil && !c.arrivedBeforeTimeout(err) {
 		return false
 	}
 	n, err := c.readResult()
@@ -90,9 +90,9 @@ func (c *serverConn) await(until int64) bool {
 	return true
 }
 
-// arrivedLast reports, when the wait for a request has ended with err, whether one has
+// arrivedBeforeTimeout reports, when the wait for a request has ended with err, whether one has
 // arrived in time all the same: nobody looked at the socket since.
-func (c *serverConn) arrivedLast(err error) (arrived bool) {
+func (c *serverConn) arrivedBeforeTimeout(err error) (arrived bool) {
 	if errors.Is(err, exchange.ErrTimeout) {
 		_ = c.raw.Control(func(fd uintptr) { arrived = c.waitFn(fd) }) // it fails on a closed connection only
 	}
@@ -108,9 +108,9 @@ func (c *serverConn) takeSession() *inbound {
 	return &c.sess.in
 }
 
-// awaitable takes a session to read into, and gives it back when there is
+// tryRead takes a session to read into, and gives it back when there is
 // nothing to read yet.
-func (c *serverConn) awaitable(fd uintptr) bool {
+func (c *serverConn) tryRead(fd uintptr) bool {
 	c.rn, c.rerr = socket.Recv(fd, c.takeSession().buf)
 	if c.rerr != syscall.EAGAIN {
 		return true
@@ -127,7 +127,7 @@ func (c *serverConn) awaitConn() bool {
 	}
 	n, err := c.readConn(c.one[:])
 	if errors.Is(err, exchange.ErrTimeout) && c.tcpBelowTLS != nil {
-		c.tcpBelowTLS.DontWait(true) // as arrivedLast does
+		c.tcpBelowTLS.DontWait(true) // as arrivedBeforeTimeout does
 		n, err = c.nc.Read(c.one[:])
 		c.tcpBelowTLS.DontWait(false)
 	}
@@ -154,10 +154,10 @@ func (c *serverConn) putSession() {
 func (c *serverConn) Sweep(now int64) {
 	c.sock.Sweep(now)
 	since := c.servingSince.Load()
-	if since <= 0 || now-since < int64(goneAfter) || now < c.lookAt {
+	if since <= 0 || now-since < int64(clientCheckDelay) || now < c.nextCheck {
 		return
 	}
-	c.lookAt = now + int64(goneEvery)
+	c.nextCheck = now + int64(clientCheckInterval)
 	c.checking.Lock()
 	defer c.checking.Unlock()
 	// Each side's end of a tunnel is seen by reading.
@@ -184,7 +184,7 @@ func (c *serverConn) graceEnd() int64 { return c.eng.At(time.Now().Add(idleGrace
 func (c *serverConn) close() {
 	c.ending.Store(true) // before stopped is read: cut does both the other way round
 	if c.stopped.Load() {
-		socket.Sever(c.nc)
+		socket.CloseTCP(c.nc)
 		return
 	}
 	_ = c.nc.Close() // nothing is left to be told
@@ -194,7 +194,7 @@ func (c *serverConn) close() {
 func (c *serverConn) Abort() {
 	c.Interrupt()
 	if c.ending.Load() {
-		socket.Sever(c.nc)
+		socket.CloseTCP(c.nc)
 	}
 	c.checking.Lock()
 	defer c.checking.Unlock()

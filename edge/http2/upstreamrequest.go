@@ -19,7 +19,7 @@ type upstreamRequest struct {
 
 	// The fields below are memory that the next exchange reuses.
 	encoded []byte // scratch of header sections
-	kept    []byte // the request body that an upload has sent; see keptMost
+	replay  []byte // the request body that an upload has sent; see maxReplayBytes
 	header  exchange.Fields
 }
 
@@ -33,7 +33,7 @@ type attempt struct {
 
 	headAt   int64 // link.queued before the request was queued
 	sentAt   int64 // the engine's time at which it was queued
-	queuedIt bool  // the request was queued
+	opened   bool  // the request was queued
 	finished bool
 	held     bool // the body waits until the endpoint asks for it; see codec.TransportOptions.HoldBodies
 	deadline int64
@@ -54,95 +54,95 @@ var (
 	_ exchange.Releaser    = (*upstreamRequest)(nil)
 )
 
-// newCall returns a call for x on c, where x has a slot. The slot is released
+// newRequest returns a call for x on c, where x has a slot. The slot is released
 // when the call finishes, the call itself when x is over.
-func (t *Transport) newCall(c *upstreamConn, x *exchange.Exchange) *upstreamRequest {
-	call, _ := t.eng.HTTP2Requests.Get().(*upstreamRequest)
-	if call == nil {
-		call = new(upstreamRequest)
-		call.init()
-		call.call = call
+func (t *Transport) newRequest(c *upstreamConn, x *exchange.Exchange) *upstreamRequest {
+	ur, _ := t.eng.HTTP2Requests.Get().(*upstreamRequest)
+	if ur == nil {
+		ur = new(upstreamRequest)
+		ur.init()
+		ur.request = ur
 	}
-	call.begin(&c.link)
-	call.attempt = attempt{t: t, conn: c, x: x, method: x.Request.Method, deadline: t.eng.At(x.Deadline)}
-	call.upload = upload{call: call}
-	x.Keep(call)
-	return call
+	ur.begin(&c.link)
+	ur.attempt = attempt{t: t, conn: c, x: x, method: x.Request.Method, deadline: t.eng.At(x.Deadline)}
+	ur.upload = upload{request: ur}
+	x.Keep(ur)
+	return ur
 }
 
 // Interrupt implements [exchange.Interrupter].
-func (call *upstreamRequest) Interrupt() { call.interrupt(exchange.ErrInterrupted) }
+func (ur *upstreamRequest) Interrupt() { ur.interrupt(exchange.ErrInterrupted) }
 
 // roundTrip sends the request and receives the response head. After a failure, the caller
 // must call finish.
-func (call *upstreamRequest) roundTrip() *exchange.Error {
-	x, t := call.x, call.t
-	if cause := x.Await(call); cause != nil {
+func (ur *upstreamRequest) roundTrip() *exchange.Error {
+	x, t := ur.x, ur.t
+	if cause := x.Await(ur); cause != nil {
 		return exchange.Cancelled(cause, exchange.PhaseConnect, false)
 	}
 	if x.Request.Upgrade != "" {
-		if failure := call.mayConnect(); failure != nil {
+		if failure := ur.awaitConnectSetting(); failure != nil {
 			return failure
 		}
 	}
-	call.encoded = appendRequest(call.encoded[:0], &x.Request, t)
-	if err := call.sendRequest(); err != nil {
+	ur.encoded = appendRequest(ur.encoded[:0], &x.Request, t)
+	if err := ur.sendRequest(); err != nil {
 		if !errors.Is(err, exchange.ErrInterrupted) {
-			t.retire(call.conn, nil)
+			t.retire(ur.conn, nil)
 		}
-		return call.failed(exchange.PhaseSend, err)
+		return ur.classify(exchange.PhaseSend, err)
 	}
-	if err := call.awaitHead(); err != nil {
-		return call.failed(exchange.PhaseAwait, err)
+	if err := ur.awaitHead(); err != nil {
+		return ur.classify(exchange.PhaseAwait, err)
 	}
-	call.fill()
+	ur.fillResponse()
 	return nil
 }
 
 // sendRequest opens the stream and sends the header section, together with the
 // body if all of it has arrived and fits one frame and the windows. Any other
 // body is left to the upload.
-func (call *upstreamRequest) sendRequest() error {
-	l, req := call.l, &call.x.Request
+func (ur *upstreamRequest) sendRequest() error {
+	l, req := ur.l, &ur.x.Request
 	var data []byte
 	var trailer *exchange.Fields
 	hasBody, whole := req.Body != nil && req.ContentLength != 0, false
 	if hasBody {
 		if data, whole = bufferedBody(req); whole {
-			trailer = call.trailerOf(req)
+			trailer = ur.trailerOf(req)
 		}
 	}
 	l.mu.Lock()
 	defer l.unlock()
 	switch {
-	case call.err != nil:
-		return call.err
+	case ur.err != nil:
+		return ur.err
 	case l.err != nil:
 		return l.err
-	case l.gone || l.nextID > maxStreamID:
+	case l.gotGoAway || l.nextID > maxStreamID:
 		return errGoneAway
 	}
-	call.open(l.nextID)
+	ur.open(l.nextID)
 	l.nextID += 2
-	call.headAt, call.sentAt, call.queuedIt = l.queued, l.eng.Now(), true
-	l.budget.earn(budgetStream)
-	whole = whole && len(data) <= call.room()
-	if call.held = hasBody && !whole && call.t.options.HoldBodies; call.held {
-		call.encoded = appendField(call.encoded, "expect", "100-continue")
+	ur.headAt, ur.sentAt, ur.opened = l.queued, l.eng.Now(), true
+	l.budget.refill(budgetStream)
+	whole = whole && len(data) <= ur.sendQuota()
+	if ur.held = hasBody && !whole && ur.t.options.HoldBodies; ur.held {
+		ur.encoded = appendField(ur.encoded, "expect", "100-continue")
 	}
-	call.queueHeader(call.encoded, !hasBody && req.Upgrade == "")
-	call.conn.probe()
+	ur.queueHeader(ur.encoded, !hasBody && req.Upgrade == "")
+	ur.conn.probe()
 	if whole {
-		call.queue(data, trailer == nil)
+		ur.queue(data, trailer == nil)
 		if trailer != nil {
-			call.encoded, _ = appendFields(call.encoded[:0], trailer)
-			call.queueHeader(call.encoded, true)
+			ur.encoded, _ = appendFields(ur.encoded[:0], trailer)
+			ur.queueHeader(ur.encoded, true)
 		}
 	}
-	call.headUntil = codec.Sooner(l.eng.After(call.x.Timeouts.Head), call.deadline)
+	ur.headUntil = codec.Sooner(l.eng.After(ur.x.Timeouts.Head), ur.deadline)
 	l.flush()
-	if hasBody && !whole && !call.held {
-		call.upload.start()
+	if hasBody && !whole && !ur.held {
+		ur.upload.start()
 	}
 	return nil
 }
@@ -156,108 +156,108 @@ func bufferedBody(req *exchange.Request) (data []byte, whole bool) {
 // trailerOf returns the trailer fields that follow a body that has ended. It
 // drops those that were not announced, because servers ignore them: see
 // Transport.trailers.
-func (call *upstreamRequest) trailerOf(req *exchange.Request) *exchange.Fields {
-	if call.t.trailers != nil {
+func (ur *upstreamRequest) trailerOf(req *exchange.Request) *exchange.Fields {
+	if ur.t.trailers != nil {
 		return nil
 	}
 	return req.Body.Trailer()
 }
 
 // awaitHead waits for the response's head and passes interim ones on.
-func (call *upstreamRequest) awaitHead() error {
-	l := call.l
+func (ur *upstreamRequest) awaitHead() error {
+	l := ur.l
 	l.mu.Lock()
 	defer l.unlock()
 	for {
 		switch {
-		case len(call.interims) > 0:
-			next := call.interims[0]
-			call.interims = append(call.interims[:0], call.interims[1:]...)
-			call.interimSize -= next.size
-			call.passOn(&next)
+		case len(ur.interims) > 0:
+			next := ur.interims[0]
+			ur.interims = append(ur.interims[:0], ur.interims[1:]...)
+			ur.interimSize -= next.size
+			ur.forwardInterim(&next)
 			continue
-		case call.held && (call.continued || call.headed && !call.peerEnded):
-			call.held = false
-			call.upload.start()
+		case ur.held && (ur.continued || ur.gotHeaders && !ur.peerEnded):
+			ur.held = false
+			ur.upload.start()
 			continue
-		case call.headed:
-			call.readUntil, call.late = 0, false
-			call.upload.answer()
+		case ur.gotHeaders:
+			ur.readUntil, ur.readTimedOut = 0, false
+			ur.upload.onResponse()
 			return nil
-		case call.err != nil:
-			return call.err
-		case call.late:
+		case ur.err != nil:
+			return ur.err
+		case ur.readTimedOut:
 			return exchange.ErrTimeout
 		}
-		call.readUntil = call.headUntil
-		if call.upload.active {
-			call.readUntil = call.deadline
+		ur.readUntil = ur.headUntil
+		if ur.upload.active {
+			ur.readUntil = ur.deadline
 		}
 		l.mu.Unlock()
-		<-call.readable
+		<-ur.readable
 		l.mu.Lock()
 	}
 }
 
-// passOn gives an interim response to the client. mu is held, but not while it
+// forwardInterim gives an interim response to the client. mu is held, but not while it
 // writes.
-func (call *upstreamRequest) passOn(next *interim) {
-	if call.x.Interim == nil {
+func (ur *upstreamRequest) forwardInterim(next *interim) {
+	if ur.x.Interim == nil {
 		return
 	}
-	call.l.mu.Unlock()
-	defer call.l.mu.Lock()
+	ur.l.mu.Unlock()
+	defer ur.l.mu.Lock()
 	// If the client cannot be written to, the final response fails too.
-	_ = call.x.Interim.WriteInterim(next.status, &next.header)
+	_ = ur.x.Interim.WriteInterim(next.status, &next.header)
 }
 
-// fill puts the head into the exchange's response.
-func (call *upstreamRequest) fill() {
-	x := call.x
+// fillResponse puts the head into the exchange's response.
+func (ur *upstreamRequest) fillResponse() {
+	x := ur.x
 	resp := &x.Response
-	ended, trailers := call.endedEmpty()
-	none := exchange.Bodyless(call.method, call.status)
+	ended, trailers := ur.endedEmpty()
+	none := exchange.Bodyless(ur.method, ur.status)
 	resp.Reset()
-	resp.Status, resp.ContentLength = call.status, call.announced
-	resp.Header, call.header = call.header, resp.Header
+	resp.Status, resp.ContentLength = ur.status, ur.announced
+	resp.Header, ur.header = ur.header, resp.Header
 	switch {
-	case x.Request.Upgrade != "" && call.status < 300:
-		call.switchProtocol()
+	case x.Request.Upgrade != "" && ur.status < 300:
+		ur.switchProtocol()
 	case ended && none:
-		call.finish()
+		ur.finish()
 	case ended && !trailers:
 		resp.ContentLength = 0
-		call.finish()
+		ur.finish()
 	default:
-		resp.Body = call
+		resp.Body = ur
 	}
 }
 
 // endedEmpty reports whether the response has ended without a body, and whether
 // it has trailers.
-func (call *upstreamRequest) endedEmpty() (ended, trailers bool) {
-	call.l.mu.Lock()
-	defer call.l.unlock()
-	return call.peerEnded && !call.hasPiece(), call.trailer.Len() > 0
+func (ur *upstreamRequest) endedEmpty() (ended, trailers bool) {
+	ur.l.mu.Lock()
+	defer ur.l.unlock()
+	return ur.peerEnded && !ur.hasPiece(), ur.trailer.Len() > 0
 }
 
-// failed converts an error of the stream into one of the exchange. It ends the
+// classify converts an error of the stream into one of the exchange. It ends the
 // upload before it checks whether the body was pulled.
-func (call *upstreamRequest) failed(phase exchange.Phase, err error) *exchange.Error {
+func (ur *upstreamRequest) classify(phase exchange.Phase, err error) *exchange.Error {
 	if failure, ok := errors.AsType[*exchange.Error](err); ok {
 		return failure // the request's body failed
 	}
-	call.upload.abandon()
+	ur.upload.abandon()
 	reset, wasReset := errors.AsType[resetError](err)
 	refused := wasReset && reset.code == http2.ErrCodeRefusedStream
 	failure := &exchange.Error{Phase: phase, Fault: exchange.FaultUpstream, Err: err}
-	unsent := call.inspectConn(failure, &refused)
-	whole := !call.upload.pulled || call.upload.putBack()
+	unsent := ur.inspectConn(failure, &refused)
+	whole := !ur.upload.pulled || ur.upload.putBack()
 	wrote := !unsent && !refused || !whole
 	failure.Wrote = wrote
 	switch {
 	case errors.Is(err, exchange.ErrInterrupted):
-		if cause := call.x.Cause(); cause != nil {
+		if cause := ur.x.Cause(); cause != nil {
 			return exchange.Cancelled(cause, phase, wrote)
 		}
 		failure.Fault = exchange.FaultGateway
@@ -282,67 +282,67 @@ func (call *upstreamRequest) failed(phase exchange.Phase, err error) *exchange.E
 // failure.Reused when the failure does not count against the endpoint: the end of
 // the connection was already reported, or the endpoint closed it after an idle
 // time, or refused the stream.
-func (call *upstreamRequest) inspectConn(failure *exchange.Error, refused *bool) (unsent bool) {
-	l := call.l
+func (ur *upstreamRequest) inspectConn(failure *exchange.Error, refused *bool) (unsent bool) {
+	l := ur.l
 	l.mu.Lock()
 	defer l.unlock()
-	*refused = *refused || call.refused
+	*refused = *refused || ur.refused
 	// GOAWAY with an error code may be about one request, for example a header
 	// that is too large. It counts only if the endpoint responds to no others.
-	working := call.t.respondedRecently()
-	failure.Reused = *refused && (working || !call.conn.accused)
+	working := ur.t.respondedRecently()
+	failure.Reused = *refused && (working || !ur.conn.errorGoAway)
 	failure.RetrySame = *refused
 	if l.err != nil && errors.Is(failure.Err, l.err) {
-		failure.Shared, l.errReported = l.errReported || call.conn.accused && working, true
+		failure.Shared, l.errReported = l.errReported || ur.conn.errorGoAway && working, true
 		failure.Reused = failure.Reused || l.closedIdle
 		failure.RetrySame = *refused || failure.Shared || l.wasIdle || l.responded
 	}
-	if errors.Is(failure.Err, errWindow) && call.sendWindow > 0 && l.peer.window-call.sendWindow < l.share.widest/2 {
+	if errors.Is(failure.Err, errWindow) && ur.sendWindow > 0 && l.peer.window-ur.sendWindow < l.share.widest/2 {
 		failure.Shared = true // other uploads have used most of the connection's window
 	}
-	if l.err == nil && call.queuedIt && (errors.Is(failure.Err, exchange.ErrTimeout) || errors.Is(failure.Err, exchange.ErrInterrupted)) {
-		call.conn.suspect(call.sentAt)
+	if l.err == nil && ur.opened && (errors.Is(failure.Err, exchange.ErrTimeout) || errors.Is(failure.Err, exchange.ErrInterrupted)) {
+		ur.conn.suspect(ur.sentAt)
 	}
-	return !call.queuedIt || l.broken && call.headAt >= l.taken
+	return !ur.opened || l.broken && ur.headAt >= l.taken
 }
 
 // finish ends the stream, discards the rest of the response and releases the
 // connection's slot.
-func (call *upstreamRequest) finish() {
-	if call.finished {
+func (ur *upstreamRequest) finish() {
+	if ur.finished {
 		return
 	}
-	call.finished = true
-	call.upload.abandon()
-	_ = call.x.Await(nil) // it fails for a non-nil argument only
-	call.leave()
-	call.t.release(call.conn)
+	ur.finished = true
+	ur.upload.abandon()
+	_ = ur.x.Await(nil) // it fails for a non-nil argument only
+	ur.closeStream()
+	ur.t.release(ur.conn)
 }
 
-// leave takes the stream off the connection.
-func (call *upstreamRequest) leave() {
-	l := call.l
+// closeStream takes the stream off the connection.
+func (ur *upstreamRequest) closeStream() {
+	l := ur.l
 	l.mu.Lock()
 	defer l.unlock()
-	if call.queuedIt {
-		call.abort(http2.ErrCodeCancel, errEnded)
-		call.remove()
+	if ur.opened {
+		ur.abort(http2.ErrCodeCancel, errEnded)
+		ur.remove()
 	}
 	l.flush()
 }
 
 // Release implements [exchange.Releaser]: nobody looks at the response any
 // more.
-func (call *upstreamRequest) Release() {
-	call.finish()
-	eng := call.t.eng
-	call.attempt, call.upload, call.l = attempt{}, upload{}, nil
-	call.header.Reset()
-	call.dropKept()
-	eng.HTTP2Requests.Put(call)
+func (ur *upstreamRequest) Release() {
+	ur.finish()
+	eng := ur.t.eng
+	ur.attempt, ur.upload, ur.l = attempt{}, upload{}, nil
+	ur.header.Reset()
+	ur.dropReplay()
+	eng.HTTP2Requests.Put(ur)
 }
 
-// writeIdle returns how long a write may go without progress.
-func (call *upstreamRequest) writeIdle() time.Duration {
-	return call.x.Timeouts.IdleOr(call.t.options.WriteTimeout)
+// writeTimeout returns how long a write may go without progress.
+func (ur *upstreamRequest) writeTimeout() time.Duration {
+	return ur.x.Timeouts.IdleOr(ur.t.options.WriteTimeout)
 }

@@ -20,7 +20,7 @@ type requestBody struct {
 	control       readControl // ends a pull that waits
 
 	mu         sync.Mutex
-	asked      bool // mu; 100 (Continue) was sent or is not to be sent any more
+	continued  bool // mu; 100 (Continue) was sent or is not to be sent any more
 	responding bool // mu; the final response has begun
 }
 
@@ -33,14 +33,14 @@ var (
 
 // start resets b to the body of the request that s holds.
 func (b *requestBody) start(c *serverConn, s *session) {
-	*b = requestBody{c: c, s: s, asked: !s.x.Request.ExpectContinue}
+	*b = requestBody{c: c, s: s, continued: !s.x.Request.ExpectContinue}
 	s.in.control = &b.control
 }
 
 // Next implements [exchange.Body].
 func (b *requestBody) Next() ([]byte, error) {
 	b.pulled.Store(true)
-	if err := b.ask(); err != nil {
+	if err := b.sendContinue(); err != nil {
 		return nil, err
 	}
 	in := &b.s.in
@@ -48,7 +48,7 @@ func (b *requestBody) Next() ([]byte, error) {
 		in.pace = codec.Pace{Idle: idle}
 	}
 	piece, err := in.next()
-	for errors.Is(err, exchange.ErrTimeout) && b.answered() {
+	for errors.Is(err, exchange.ErrTimeout) && b.responseStarted() {
 		// A client that stops sending its request still gets the whole response, so
 		// nothing bounds the body from here on.
 		in.pace = codec.Pace{}
@@ -59,12 +59,12 @@ func (b *requestBody) Next() ([]byte, error) {
 		b.ended.Store(true)
 	}
 	if err == nil {
-		b.c.prolongWrite(b.c.srv.Options.WriteTimeout) // the client may send all before it reads
+		b.c.extendWrite(b.c.srv.Options.WriteTimeout) // the client may send all before it reads
 	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return piece, err
 	}
-	return nil, b.failed(err)
+	return nil, b.classify(err)
 }
 
 // Receive implements [exchange.Receiver]. A body that fits behind the head needs no
@@ -74,19 +74,19 @@ func (b *requestBody) Receive() error {
 	if in.kind != bodyLength || in.taken || in.left > int64(len(in.buf)-in.floor) {
 		return nil
 	}
-	if err := b.ask(); err != nil {
+	if err := b.sendContinue(); err != nil {
 		return err
 	}
 	for int64(in.w-in.r) < in.left {
 		if err := in.fill(); err != nil {
-			return b.failed(unexpected(err))
+			return b.classify(unexpectedEOF(err))
 		}
 	}
 	return nil
 }
 
-// failed makes an error of the body the client's.
-func (b *requestBody) failed(err error) *exchange.Error {
+// classify makes an error of the body the client's.
+func (b *requestBody) classify(err error) *exchange.Error {
 	failure := &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultClient, Wrote: true, Status: 400, Err: err}
 	switch reason, malformed := errors.AsType[codec.Reason](err); {
 	case malformed:
@@ -102,14 +102,14 @@ func (b *requestBody) failed(err error) *exchange.Error {
 	return failure
 }
 
-// ask sends 100 (Continue) to a client that waits for it.
-func (b *requestBody) ask() error {
+// sendContinue sends 100 (Continue) to a client that waits for it.
+func (b *requestBody) sendContinue() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.asked {
+	if b.continued {
 		return nil
 	}
-	b.asked = true
+	b.continued = true
 	if b.responding {
 		return nil // too late for 100; the client may send the body anyway, or leave it out
 	}
@@ -117,26 +117,26 @@ func (b *requestBody) ask() error {
 		return nil // it did not wait
 	}
 	if _, err := b.c.write([]byte("HTTP/1.1 100 Continue\r\n\r\n"), b.c.srv.Options.WriteTimeout); err != nil {
-		return b.failed(err)
+		return b.classify(err)
 	}
 	return nil
 }
 
-// answered reports whether the final response has begun.
-func (b *requestBody) answered() bool {
+// responseStarted reports whether the final response has begun.
+func (b *requestBody) responseStarted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.responding
 }
 
-// respond notes that the final response begins: it is too late for 100. It
+// startResponse notes that the final response begins: it is too late for 100. It
 // reports whether the connection can be used again as far as the body goes.
 //
 // If the endpoint may still read the body, a client that waits for 100 gets it first.
 // Otherwise client and endpoint could wait for each other.
-func (b *requestBody) respond(x *exchange.Exchange) bool {
-	if x.Request.ExpectContinue && x.Response.ReadsOn() {
-		_ = b.ask() // a client that cannot be written to shows by the response
+func (b *requestBody) startResponse(x *exchange.Exchange) bool {
+	if x.Request.ExpectContinue && x.Response.MayReadRequest() {
+		_ = b.sendContinue() // a client that cannot be written to shows by the response
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -150,11 +150,11 @@ func (b *requestBody) respond(x *exchange.Exchange) bool {
 	if _, all := b.s.in.buffered(); all {
 		return true
 	}
-	return b.asked && b.s.in.kind == bodyLength && b.s.in.left <= discardAtMost
+	return b.continued && b.s.in.kind == bodyLength && b.s.in.left <= maxDiscard
 }
 
-// discardAtMost is how much of an unwanted body is read to keep a connection.
-const discardAtMost = 64 << 10
+// maxDiscard is how much of an unwanted body is read to keep a connection.
+const maxDiscard = 64 << 10
 
 // finish counts a body that was sent on without being pulled.
 func (b *requestBody) finish() {

@@ -263,7 +263,7 @@ func TestSlowReaderGetsTheRefusal(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 	})
-	time.Sleep(socket.LastRead + time.Second) // the client reads that late
+	time.Sleep(socket.LingerTimeout + time.Second) // the client reads that late
 	if got, err := c.tryReceive(http.MethodPost); len(got.body) != size {
 		t.Errorf("got %d of %d bytes: %v", len(got.body), size, err)
 	}

@@ -21,14 +21,14 @@ func (c *serverConn) exchange() bool {
 		reason = c.startBody()
 	}
 	if reason != codec.ReasonNone {
-		c.refuse(reason)
+		c.reject(reason)
 		return false
 	}
-	again := c.serve()
-	if again {
-		s.settle(c.eng.Poison)
+	keepAlive := c.serve()
+	if keepAlive {
+		s.prepareNext(c.eng.Poison)
 	}
-	return again
+	return keepAlive
 }
 
 // startBody prepares the request's body; of a chunked one what has arrived is
@@ -67,30 +67,30 @@ func (c *serverConn) serve() bool {
 	if c.stopped.Load() { // cut may not have seen the exchange
 		x.Cancel(errDrained)
 	}
-	again, failure, sound := c.answer(x)
-	if !sound {
-		again, failure = false, exchange.Cancelled(exchange.ErrPanicked, exchange.PhaseRespond, true)
+	keepAlive, failure, noPanic := c.handle(x)
+	if !noPanic {
+		keepAlive, failure = false, exchange.Cancelled(exchange.ErrPanicked, exchange.PhaseRespond, true)
 		x.Cancel(exchange.ErrPanicked) // a transport may still be using it
 	}
-	return c.finish(sound, again, failure)
+	return c.finish(noPanic, keepAlive, failure)
 }
 
-// answer has the handler respond. sound is false after a panic.
-func (c *serverConn) answer(x *exchange.Exchange) (again bool, failure *exchange.Error, sound bool) {
+// handle has the handler respond. sound is false after a panic.
+func (c *serverConn) handle(x *exchange.Exchange) (keepAlive bool, failure *exchange.Error, noPanic bool) {
 	defer c.eng.OnPanic.Recover()
 	c.srv.Options.Handler.Serve(x)
-	again, failure = c.respond(x)
-	return again, failure, true
+	keepAlive, failure = c.respond(x)
+	return keepAlive, failure, true
 }
 
 // finish ends an exchange after its response, and reports whether another may
 // follow. The frames of its steps are not on the stack while the handler runs: an
 // idle connection keeps the stack that its last exchange needed.
-func (c *serverConn) finish(sound, again bool, failure *exchange.Error) bool {
+func (c *serverConn) finish(noPanic, keepAlive bool, failure *exchange.Error) bool {
 	s := c.sess
 	x := &s.x
 	c.stopChecking()
-	sound = c.eng.OnPanic.Each(
+	noPanic = c.eng.OnPanic.Each(
 		func() { s.dropOut(c.eng); x.CloseResponse() },
 		func() {
 			if x.Request.Body != nil {
@@ -99,26 +99,26 @@ func (c *serverConn) finish(sound, again bool, failure *exchange.Error) bool {
 		},
 		func() { c.srv.Options.Handler.Done(x, failure.ErrorOrNil()) },
 		func() { x.Release() },
-	) && sound
+	) && noPanic
 	if failure != nil {
-		c.abort(x)
+		c.resetIfUnframed(x)
 	}
-	if !sound {
+	if !noPanic {
 		c.sess = nil // another goroutine may still be using it
 	}
-	if failure != nil || !sound {
-		if sound && x.Response.Tunnel != nil && failure.Fault == exchange.FaultUpstream {
+	if failure != nil || !noPanic {
+		if noPanic && x.Response.Tunnel != nil && failure.Fault == exchange.FaultUpstream {
 			c.linger() // the client may still send, and not have read the last bytes yet
 		}
 		return false
 	}
-	if again && x.Request.Body != nil {
-		again = s.body.discard()
+	if keepAlive && x.Request.Body != nil {
+		keepAlive = s.body.discard()
 	}
-	if !again && x.Response.Tunnel == nil && c.sendsOn() {
+	if !keepAlive && x.Response.Tunnel == nil && c.hasUnreadInput() {
 		c.linger()
 	}
-	return again
+	return keepAlive
 }
 
 // stopChecking ends the sweeper's use of the exchange.
@@ -131,17 +131,17 @@ func (c *serverConn) stopChecking() {
 	}
 }
 
-// sendsOn reports whether the client has sent, or is about to send, what
+// hasUnreadInput reports whether the client has sent, or is about to send, what
 // nobody will read: the rest of a body, or more requests.
-func (c *serverConn) sendsOn() bool {
+func (c *serverConn) hasUnreadInput() bool {
 	in := &c.sess.in
 	return !in.done || in.r < in.w || !c.quiet()
 }
 
-// abort ends a connection within a response. Where only the end of the
+// resetIfUnframed ends a connection within a response. Where only the end of the
 // connection ends the response, a reset tells the client that it is cut; the
 // closing alert of TLS would tell it the contrary.
-func (c *serverConn) abort(x *exchange.Exchange) {
+func (c *serverConn) resetIfUnframed(x *exchange.Exchange) {
 	if x.Response.ContentLength >= 0 || x.Request.Proto != exchange.HTTP10 {
 		return
 	}
@@ -153,6 +153,6 @@ func (c *serverConn) abort(x *exchange.Exchange) {
 func (c *serverConn) linger() {
 	c.ending.Store(true) // before stopped is read, as in close
 	if !c.stopped.Load() {
-		socket.Linger(c.nc, c.sess.in.buf, socket.LastRead)
+		socket.Linger(c.nc, c.sess.in.buf, socket.LingerTimeout)
 	}
 }

@@ -16,7 +16,7 @@ func (st *stream) store(data []byte) {
 	}
 	eng := st.l.eng
 	eng.Buffered.Add(int64(len(data)))
-	if st.writeUntil != 0 && st.call != nil { // an endpoint that responds may leave the rest of the request unread
+	if st.writeUntil != 0 && st.request != nil { // an endpoint that responds may leave the rest of the request unread
 		st.writeUntil = eng.After(st.idle)
 	}
 	for len(data) > 0 {
@@ -64,7 +64,7 @@ func (st *stream) pull(idle time.Duration, deadline int64) ([]byte, error) {
 	st.freeFirst()
 	st.pulled = true
 	late := st.await(0, idle, deadline)
-	whole := st.peerEnded || st.call != nil && st.call.whole()
+	whole := st.peerEnded || st.request != nil && st.request.bodyComplete()
 	switch {
 	case late && !whole:
 		return nil, exchange.ErrTimeout
@@ -80,7 +80,7 @@ func (st *stream) pull(idle time.Duration, deadline int64) ([]byte, error) {
 	b.R = b.W
 	st.drained = st.peerEnded && !st.hasPiece()
 	l.eng.Buffered.Add(-int64(len(piece)))
-	st.giveBack(int64(len(piece)))
+	st.returnWindow(int64(len(piece)))
 	l.flush()
 	return piece, nil
 }
@@ -89,7 +89,7 @@ func (st *stream) pull(idle time.Duration, deadline int64) ([]byte, error) {
 // or at the deadline. mu is held, but not while it waits.
 func (st *stream) await(had int64, idle time.Duration, deadline int64) (late bool) {
 	l := st.l
-	for !st.ready(had) && !st.late {
+	for !st.ready(had) && !st.readTimedOut {
 		if st.readUntil == 0 {
 			st.pullIdle, st.pullUntil = idle, deadline
 			st.readUntil = codec.Sooner(l.eng.After(idle), deadline)
@@ -98,8 +98,8 @@ func (st *stream) await(had int64, idle time.Duration, deadline int64) (late boo
 		<-st.readable
 		l.mu.Lock()
 	}
-	late = st.late && !st.ready(had)
-	st.readUntil, st.late = 0, false
+	late = st.readTimedOut && !st.ready(had)
+	st.readUntil, st.readTimedOut = 0, false
 	return late
 }
 
@@ -136,12 +136,12 @@ func (st *stream) freeFirst() {
 	st.pieces = slices.Delete(st.pieces, 0, 1)
 }
 
-// giveBack lets the peer send n bytes more on this stream and the connection.
+// returnWindow lets the peer send n bytes more on this stream and the connection.
 // mu is held.
-func (st *stream) giveBack(n int64) {
+func (st *stream) returnWindow(n int64) {
 	l := st.l
 	if st.reset != closedByPeer { // else resetByPeer has done so
-		l.giveBack(n)
+		l.returnConnWindow(n)
 	}
 	if st.peerEnded || st.err != nil {
 		return
@@ -152,7 +152,7 @@ func (st *stream) giveBack(n int64) {
 			st.window += more
 			st.credit += more
 		}
-		l.put(appendWindowUpdate(l.room(), st.id, st.credit))
+		l.setOutput(appendWindowUpdate(l.output(), st.id, st.credit))
 		st.recvWindow += st.credit
 		st.credit = 0
 	}

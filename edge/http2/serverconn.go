@@ -11,9 +11,9 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// drainStep is how long the first GOAWAY may take to reach the client when it
+// goAwayTimeout is how long the first GOAWAY may take to reach the client when it
 // does not answer the PING behind it (Envoy's drain_timeout).
-const drainStep = 5 * time.Second
+const goAwayTimeout = 5 * time.Second
 
 // serverConn is one client's connection.
 type serverConn struct {
@@ -29,7 +29,7 @@ type serverConn struct {
 
 	draining bool // mu; the first GOAWAY is sent
 	closing  bool // mu; the last is: the connection ends after its streams
-	working  int  // mu; handlers that are not done
+	handlers int  // mu; handlers that are not done
 }
 
 var _ side = (*serverConn)(nil)
@@ -39,7 +39,7 @@ func newServerConn(s *Server, nc net.Conn, info exchange.Conn) *serverConn {
 	c.init(nc, s.Options.Engine, c, &s.link)
 	// The settings come first: a server that is draining queues GOAWAY next.
 	o := c.opts
-	c.greet(
+	c.queueSettings(
 		http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: uint32(o.streams)},
 		http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.startWindow())},
 		http2.Setting{ID: http2.SettingMaxHeaderListSize, Val: uint32(o.headerBytes)},
@@ -56,11 +56,11 @@ func (c *serverConn) serve() {
 	}
 	c.dropReady()
 	c.cancelAll()
-	c.goodbye(err)
+	c.shutdown(err)
 	c.mu.Lock()
 	defer c.unlock()
-	for c.working > 0 {
-		c.flushed.Wait()
+	for c.handlers > 0 {
+		c.changed.Wait()
 	}
 }
 
@@ -71,7 +71,7 @@ func (c *serverConn) readPreface() error {
 		if in := c.in; in != nil {
 			n := min(in.W-in.R, len(preface))
 			if string(in.B[in.R:in.R+n]) != preface[:n] {
-				return &fault{http2.ErrCodeProtocol, codec.ReasonPreface}
+				return &connError{http2.ErrCodeProtocol, codec.ReasonPreface}
 			}
 			if n == len(preface) {
 				in.R += n
@@ -95,25 +95,25 @@ func (c *serverConn) cancelAll() {
 	list := make([]*stream, 0, len(c.streams))
 	for _, st := range c.streams {
 		if st.x != nil {
-			st.holds++
+			st.cancelling++
 			list = append(list, st)
 		}
 	}
 	for _, st := range list {
-		st.holds--
+		st.cancelling--
 		st.cancel(cause)
 	}
 }
 
-// batch implements [side].
-func (c *serverConn) batch() {
+// onBatchEnd implements [side].
+func (c *serverConn) onBatchEnd() {
 	c.startReady()
 	c.dropReady()
 	c.now = time.Time{}
 	c.mu.Lock()
 	defer c.unlock()
 	c.maybeEnd()
-	c.flushElsewhere()
+	c.flushAsync()
 }
 
 // startReady starts handlers for the requests in ready, except for those that
@@ -126,7 +126,7 @@ func (c *serverConn) startReady() {
 	defer c.unlock()
 	for i, ss := range c.ready {
 		if ss.err == nil {
-			c.working++
+			c.handlers++
 			ss.x = &ss.exchange
 			c.ready[i] = nil
 			c.eng.Go(ss)
@@ -139,7 +139,7 @@ func (c *serverConn) dropReady() {
 	for i, ss := range c.ready {
 		if ss != nil {
 			c.ready[i] = nil
-			ss.leave()
+			ss.removeUnserved()
 			ss.recycle()
 		}
 	}
@@ -154,25 +154,25 @@ func (c *serverConn) maybeEnd() {
 	}
 }
 
-// workerDone counts a handler that is done.
-func (c *serverConn) workerDone() {
+// handlerDone counts a handler that is done.
+func (c *serverConn) handlerDone() {
 	c.mu.Lock()
 	defer c.unlock()
-	if c.working--; c.working == 0 {
-		c.flushed.Broadcast()
+	if c.handlers--; c.handlers == 0 {
+		c.changed.Broadcast()
 	}
 }
 
-// goAway implements [side]: a client that sends GOAWAY still gets its
+// onGoAway implements [side]: a client that sends GOAWAY still gets its
 // responses.
-func (c *serverConn) goAway(uint32, http2.ErrCode) {}
+func (c *serverConn) onGoAway(uint32, http2.ErrCode) {}
 
 // drain begins to end the connection: RFC 9113, section 6.8.
 func (c *serverConn) Drain() {
 	c.mu.Lock()
 	defer c.unlock()
 	c.firstGoAway()
-	c.flushElsewhere()
+	c.flushAsync()
 }
 
 // firstGoAway asks the client to open no more streams here. Those that it opens until it
@@ -182,9 +182,9 @@ func (c *serverConn) firstGoAway() {
 		return
 	}
 	c.draining = true
-	c.drainUntil = c.eng.After(drainStep)
-	out := appendGoAway(c.room(), maxStreamID, http2.ErrCodeNo)
-	c.put(appendPing(out, 0, pingDrain))
+	c.drainUntil = c.eng.After(goAwayTimeout)
+	out := appendGoAway(c.output(), maxStreamID, http2.ErrCodeNo)
+	c.setOutput(appendPing(out, 0, pingDrain))
 }
 
 // lastGoAway sends the last GOAWAY: new streams are refused from now on. mu is
@@ -194,7 +194,7 @@ func (c *serverConn) lastGoAway() {
 		return
 	}
 	c.draining, c.closing, c.drainUntil = true, true, 0
-	c.put(appendGoAway(c.room(), c.peerMax, http2.ErrCodeNo))
+	c.setOutput(appendGoAway(c.output(), c.peerMax, http2.ErrCodeNo))
 	c.maybeEnd()
 }
 
@@ -214,10 +214,10 @@ func (c *serverConn) Sweep(now int64) {
 	if codec.Expired(c.drainUntil, now) {
 		c.lastGoAway()
 	}
-	if idle := c.srv.Options.IdleTimeout; idle > 0 && c.quietSince != 0 && now-c.quietSince > int64(idle) {
+	if idle := c.srv.Options.IdleTimeout; idle > 0 && c.idleSince != 0 && now-c.idleSince > int64(idle) {
 		c.lastGoAway()
 	}
-	c.flushElsewhere()
+	c.flushAsync()
 }
 
 func (c *serverConn) streamCount() int {
@@ -226,8 +226,8 @@ func (c *serverConn) streamCount() int {
 	return len(c.streams)
 }
 
-// header implements [side].
-func (c *serverConn) header(id uint32, end bool) *fault {
+// onHeaders implements [side].
+func (c *serverConn) onHeaders(id uint32, end bool) *connError {
 	c.mu.Lock()
 	defer c.unlock()
 	if st := c.streams[id]; st != nil {
@@ -235,37 +235,37 @@ func (c *serverConn) header(id uint32, end bool) *fault {
 	}
 	switch {
 	case id%2 == 0:
-		return faultFrame
+		return errFrame
 	case id <= c.peerMax:
 		switch c.closed.find(id) {
 		case closedByUs:
 			return c.spendLate(id)
-		case closedLong:
-			return faultFrame
+		case closedUnknown:
+			return errFrame
 		default:
-			return faultClosed
+			return errStreamClosed
 		}
 	}
 	c.peerMax = id
 	c.budget.opened++
 	switch {
 	case c.closing:
-		return c.refuse(id, http2.ErrCodeRefusedStream, codec.ReasonDraining)
-	case c.active >= c.opts.streams || c.working >= 2*c.opts.streams:
-		if bad := c.wasted(); bad != nil {
+		return c.rejectStream(id, http2.ErrCodeRefusedStream, codec.ReasonDraining)
+	case c.active >= c.opts.streams || c.handlers >= 2*c.opts.streams:
+		if bad := c.countReset(); bad != nil {
 			return bad
 		}
-		return c.refuse(id, http2.ErrCodeRefusedStream, codec.ReasonTooManyStreams)
+		return c.rejectStream(id, http2.ErrCodeRefusedStream, codec.ReasonTooManyStreams)
 	}
-	c.budget.earn(budgetStream)
+	c.budget.refill(budgetStream)
 	ss := c.srv.streams.Get().(*serverStream)
 	ss.begin(&c.link)
-	if reason := ss.take(c, end); reason != codec.ReasonNone {
+	if reason := ss.parseRequest(c, end); reason != codec.ReasonNone {
 		ss.recycle()
-		return c.refuseRequest(id, end, reason)
+		return c.rejectRequest(id, end, reason)
 	}
 	ss.open(id)
-	ss.headed, ss.peerEnded = true, end
+	ss.gotHeaders, ss.peerEnded = true, end
 	if !end && ss.exchange.Request.Upgrade == "" {
 		ss.left = ss.exchange.Request.ContentLength
 	}
@@ -274,13 +274,13 @@ func (c *serverConn) header(id uint32, end bool) *fault {
 }
 
 // trailers takes a second header section of a stream. mu is held.
-func (c *serverConn) trailers(st *stream, end bool) *fault {
-	if st.reset == closedByPeer || st.peerEnded && st.reset == closedLong {
-		return faultClosed
+func (c *serverConn) trailers(st *stream, end bool) *connError {
+	if st.reset == closedByPeer || st.peerEnded && st.reset == closedUnknown {
+		return errStreamClosed
 	}
 	if st.err == nil { // else frames for it are ignored
-		if reason := st.takeTrailer(&c.block, end); reason != codec.ReasonNone {
-			return c.refuse(st.id, http2.ErrCodeProtocol, reason)
+		if reason := st.parseTrailer(&c.block, end); reason != codec.ReasonNone {
+			return c.rejectStream(st.id, http2.ErrCodeProtocol, reason)
 		}
 		st.trailer.KeepTrailers()
 	}

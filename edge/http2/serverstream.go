@@ -28,19 +28,19 @@ func newServerStream() *serverStream {
 	return ss
 }
 
-// take builds the request from the connection's header section, or returns what
+// parseRequest builds the request from the connection's header section, or returns what
 // is wrong with that.
-func (ss *serverStream) take(c *serverConn, end bool) codec.Reason {
+func (ss *serverStream) parseRequest(c *serverConn, end bool) codec.Reason {
 	ss.conn = c
 	b := &c.block
 	switch {
 	case b.malformed != codec.ReasonNone:
 		return b.malformed
-	case b.tooMuch != codec.ReasonNone:
-		return b.tooMuch
+	case b.overLimit != codec.ReasonNone:
+		return b.overLimit
 	}
 	req := &ss.exchange.Request
-	if reason := takeTarget(b, req, c.srv.Options.MaxTargetBytes); reason != codec.ReasonNone {
+	if reason := parseTarget(b, req, c.srv.Options.MaxTargetBytes); reason != codec.ReasonNone {
 		return reason
 	}
 	switch {
@@ -67,13 +67,13 @@ func (ss *serverStream) take(c *serverConn, end bool) codec.Reason {
 	x := &ss.exchange
 	x.Begin(&c.info, "http")
 	x.Start, x.Interim = c.now, ss
-	ss.body = requestBody{ss: ss, pace: c.srv.Options.Pace(), asked: !req.ExpectContinue}
+	ss.body = requestBody{ss: ss, pace: c.srv.Options.Pace(), continued: !req.ExpectContinue}
 	return codec.ReasonNone
 }
 
-// takeTarget takes what the pseudo-header fields say: RFC 9113, section 8.3.1,
+// parseTarget takes what the pseudo-header fields say: RFC 9113, section 8.3.1,
 // and RFC 8441, section 4.
-func takeTarget(b *block, req *exchange.Request, maxTarget int) codec.Reason {
+func parseTarget(b *headerBlock, req *exchange.Request, maxTarget int) codec.Reason {
 	const target = sawMethod | sawScheme | sawPath
 	connect := b.method == http.MethodConnect
 	switch {
@@ -122,23 +122,23 @@ func takeTarget(b *block, req *exchange.Request, maxTarget int) codec.Reason {
 func (ss *serverStream) Run() {
 	c, x := ss.conn, &ss.exchange
 	handler, panics := c.srv.Options.Handler, c.eng.OnPanic
-	defer c.workerDone()
+	defer c.handlerDone()
 	var failure *exchange.Error
-	sound := panics.Do(func() {
+	noPanic := panics.Do(func() {
 		handler.Serve(x)
 		failure = ss.respond()
 	})
-	if !sound {
+	if !noPanic {
 		failure = exchange.Cancelled(exchange.ErrPanicked, exchange.PhaseRespond, true)
 		x.Cancel(exchange.ErrPanicked) // a transport may still use it
 	}
-	sound = panics.Each(
+	noPanic = panics.Each(
 		func() { x.CloseResponse() },
 		func() { ss.finish(failure) },
 		func() { handler.Done(x, failure.ErrorOrNil()) },
 		func() { x.Release() },
-	) && sound
-	if sound { // else another goroutine may still use it
+	) && noPanic
+	if noPanic { // else another goroutine may still use it
 		ss.recycle()
 	}
 }
@@ -164,7 +164,7 @@ func (ss *serverStream) finish(failure *exchange.Error) {
 	default:
 		ss.abort(http2.ErrCodeCancel, exchange.ErrInterrupted)
 	}
-	for ss.holds > 0 {
+	for ss.cancelling > 0 {
 		c.mu.Unlock()
 		<-ss.writable
 		c.mu.Lock()
@@ -175,8 +175,8 @@ func (ss *serverStream) finish(failure *exchange.Error) {
 	c.flush()
 }
 
-// leave takes a stream that nobody has worked on off the connection.
-func (ss *serverStream) leave() {
+// removeUnserved takes a stream that nobody has worked on off the connection.
+func (ss *serverStream) removeUnserved() {
 	ss.l.mu.Lock()
 	defer ss.l.unlock()
 	ss.remove()

@@ -17,7 +17,7 @@ type requestBody struct {
 	pace codec.Pace
 
 	mu         sync.Mutex
-	asked      bool // mu; 100 (Continue) was sent or is not to be sent any more
+	continued  bool // mu; 100 (Continue) was sent or is not to be sent any more
 	responding bool // mu; the final response has begun
 }
 
@@ -29,7 +29,7 @@ var (
 
 // Next implements [exchange.Body].
 func (b *requestBody) Next() ([]byte, error) {
-	b.ask()
+	b.sendContinue()
 	ss := b.ss
 	if idle := ss.exchange.Timeouts.Body; idle > 0 {
 		b.pace = codec.Pace{Idle: idle}
@@ -37,7 +37,7 @@ func (b *requestBody) Next() ([]byte, error) {
 	began := ss.l.eng.Now()
 	piece, err := ss.pull(b.pace.Left(), 0)
 	b.pace.Received(len(piece), time.Duration(ss.l.eng.Now()-began))
-	if errors.Is(err, exchange.ErrTimeout) && b.answered() {
+	if errors.Is(err, exchange.ErrTimeout) && b.responseStarted() {
 		// The response has begun: a client that stops sending its request still gets
 		// all of it.
 		piece, err = ss.pull(0, 0)
@@ -46,29 +46,29 @@ func (b *requestBody) Next() ([]byte, error) {
 	if err == nil || errors.Is(err, io.EOF) {
 		return piece, err
 	}
-	return nil, b.failed(err)
+	return nil, b.classify(err)
 }
 
-// failed makes an error of the exchange of one of receiving the body.
-func (b *requestBody) failed(err error) *exchange.Error {
+// classify makes an error of the exchange of one of receiving the body.
+func (b *requestBody) classify(err error) *exchange.Error {
 	if errors.Is(err, exchange.ErrTimeout) {
 		b.ss.conn.srv.Rejected[codec.ReasonBodyTimeout].Add(1)
 	}
 	return b.ss.requestFailed(err)
 }
 
-// receivedMost is the length of the longest body that Receive waits for, in bytes. It
+// maxReceiveBytes is the length of the longest body that Receive waits for, in bytes. It
 // fits one buffer, and the window of a new stream even when memory is short.
-const receivedMost = shortWindow
+const maxReceiveBytes = lowMemoryWindow
 
 // Receive implements [exchange.Receiver]. When memory is short, it waits for no body:
 // those of other streams could have used the connection's window.
 func (b *requestBody) Receive() error {
 	ss := b.ss
-	if length := ss.exchange.Request.ContentLength; length < 0 || length > receivedMost || ss.l.window == shortWindow {
+	if length := ss.exchange.Request.ContentLength; length < 0 || length > maxReceiveBytes || ss.l.window == lowMemoryWindow {
 		return nil
 	}
-	b.ask()
+	b.sendContinue()
 	for had := int64(0); ; {
 		began := ss.l.eng.Now()
 		has, err := ss.receive(had, b.pace.Left())
@@ -76,39 +76,39 @@ func (b *requestBody) Receive() error {
 			return nil
 		}
 		if err != nil {
-			return b.failed(err)
+			return b.classify(err)
 		}
 		b.pace.Received(int(has-had), time.Duration(ss.l.eng.Now()-began))
 		had = has
 	}
 }
 
-// ask sends 100 (Continue) to a client that waits for it.
-func (b *requestBody) ask() {
+// sendContinue sends 100 (Continue) to a client that waits for it.
+func (b *requestBody) sendContinue() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.asked {
+	if b.continued {
 		return
 	}
-	b.asked = true
+	b.continued = true
 	if !b.responding && b.ss.waits() {
 		_ = b.ss.interim(100, nil) // a stream that is over shows by the pull
 	}
 }
 
-// answered reports whether the final response has begun.
-func (b *requestBody) answered() bool {
+// responseStarted reports whether the final response has begun.
+func (b *requestBody) responseStarted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.responding
 }
 
-// respond notes that the final response begins: it is too late for 100. If the
+// startResponse notes that the final response begins: it is too late for 100. If the
 // endpoint may still read the body, a client that waits for 100 gets it first.
 // Otherwise client and endpoint could wait for each other.
-func (b *requestBody) respond(x *exchange.Exchange) {
-	if x.Request.ExpectContinue && x.Response.ReadsOn() {
-		b.ask()
+func (b *requestBody) startResponse(x *exchange.Exchange) {
+	if x.Request.ExpectContinue && x.Response.MayReadRequest() {
+		b.sendContinue()
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

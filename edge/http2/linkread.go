@@ -16,10 +16,10 @@ import (
 const maxContinuations = 32
 
 var (
-	faultFrame     = &fault{http2.ErrCodeProtocol, codec.ReasonFrame}
-	faultFrameSize = &fault{http2.ErrCodeFrameSize, codec.ReasonFrameSize}
-	faultFlow      = &fault{http2.ErrCodeFlowControl, codec.ReasonFlowControl}
-	faultClosed    = &fault{http2.ErrCodeStreamClosed, codec.ReasonStreamClosed}
+	errFrame        = &connError{http2.ErrCodeProtocol, codec.ReasonFrame}
+	errFrameSize    = &connError{http2.ErrCodeFrameSize, codec.ReasonFrameSize}
+	errFlowControl  = &connError{http2.ErrCodeFlowControl, codec.ReasonFlowControl}
+	errStreamClosed = &connError{http2.ErrCodeStreamClosed, codec.ReasonStreamClosed}
 )
 
 // readFrames takes frames until the connection ends, and returns why it does.
@@ -28,7 +28,7 @@ func (l *link) readFrames() error {
 		for l.in != nil && l.in.W-l.in.R >= frameHeaderLen {
 			h := parseFrameHeader(l.in.B[l.in.R:])
 			if h.length > maxFrame {
-				return faultFrameSize
+				return errFrameSize
 			}
 			if l.in.W-l.in.R < frameHeaderLen+h.length {
 				break
@@ -39,7 +39,7 @@ func (l *link) readFrames() error {
 				return fault
 			}
 		}
-		l.side.batch()
+		l.side.onBatchEnd()
 		l.limitRead()
 		if err := l.fill(); err != nil {
 			return err
@@ -50,7 +50,7 @@ func (l *link) readFrames() error {
 // limitRead bounds the time for the rest of a frame or a header section.
 func (l *link) limitRead() {
 	switch {
-	case l.partial.active || !l.settled:
+	case l.partial.active || !l.gotSettings:
 		if l.readUntil.Load() == 0 {
 			l.readUntil.Store(l.eng.After(l.opts.headTimeout))
 		}
@@ -65,15 +65,15 @@ func (l *link) limitRead() {
 }
 
 // frame takes one frame.
-func (l *link) frame(h frameHeader, p []byte) *fault {
+func (l *link) frame(h frameHeader, p []byte) *connError {
 	if l.readUntil.Load() != 0 && !l.partial.active {
 		l.readUntil.Store(0)
 	}
 	if l.partial.active && (h.kind != http2.FrameContinuation || h.stream != l.partial.id) {
-		return faultFrame
+		return errFrame
 	}
-	if !l.settled && (h.kind != http2.FrameSettings || h.flags.Has(http2.FlagSettingsAck)) {
-		return &fault{http2.ErrCodeProtocol, codec.ReasonPreface}
+	if !l.gotSettings && (h.kind != http2.FrameSettings || h.flags.Has(http2.FlagSettingsAck)) {
+		return &connError{http2.ErrCodeProtocol, codec.ReasonPreface}
 	}
 	if bad := h.check(); bad != nil {
 		return bad
@@ -83,11 +83,11 @@ func (l *link) frame(h frameHeader, p []byte) *fault {
 		return l.headersFrame(h, p)
 	case http2.FrameContinuation:
 		if !l.partial.active {
-			return faultFrame
+			return errFrame
 		}
 		return l.fragment(h, p)
 	case http2.FrameGoAway:
-		l.side.goAway(binary.BigEndian.Uint32(p)&maxStreamID, http2.ErrCode(binary.BigEndian.Uint32(p[4:])))
+		l.side.onGoAway(binary.BigEndian.Uint32(p)&maxStreamID, http2.ErrCode(binary.BigEndian.Uint32(p[4:])))
 	default:
 	}
 	// The methods for all other frames need mu.
@@ -112,15 +112,15 @@ func (l *link) frame(h frameHeader, p []byte) *fault {
 }
 
 // unpad takes the padding off a payload.
-func unpad(h frameHeader, p []byte) ([]byte, *fault) {
+func unpad(h frameHeader, p []byte) ([]byte, *connError) {
 	if !h.flags.Has(http2.FlagDataPadded) {
 		return p, nil
 	}
 	if len(p) == 0 {
-		return nil, faultFrameSize
+		return nil, errFrameSize
 	}
 	if int(p[0]) >= len(p) {
-		return nil, faultFrame
+		return nil, errFrame
 	}
 	return p[1 : len(p)-int(p[0])], nil
 }
@@ -133,32 +133,32 @@ func (l *link) idle(id uint32) bool {
 	return id > l.peerMax
 }
 
-// refuse resets a stream, which need not be open any more, and counts the
+// rejectStream resets a stream, which need not be open any more, and counts the
 // reason. mu is held.
-func (l *link) refuse(id uint32, code http2.ErrCode, reason codec.Reason) *fault {
+func (l *link) rejectStream(id uint32, code http2.ErrCode, reason codec.Reason) *connError {
 	l.opts.counts[reason].Add(1)
 	if st := l.streams[id]; st != nil && st.reset != closedByPeer && (!st.ended || !st.peerEnded) {
-		if st.reset == closedLong {
+		if st.reset == closedUnknown {
 			l.control++
 		}
 		st.abort(code, reason)
 		st.cancel(reason)
 		return nil
 	}
-	if l.closed.find(id) == closedLong {
+	if l.closed.find(id) == closedUnknown {
 		l.closed.add(id, closedByUs)
 	}
-	return l.answer(appendReset(l.room(), id, code))
+	return l.queueReply(appendReset(l.output(), id, code))
 }
 
-func (l *link) dataFrame(h frameHeader, p []byte) *fault {
+func (l *link) dataFrame(h frameHeader, p []byte) *connError {
 	data, bad := unpad(h, p)
 	if bad != nil {
 		return bad
 	}
 	size, end := int64(len(p)), h.flags.Has(http2.FlagDataEndStream)
 	if l.recvWindow -= size; l.recvWindow < 0 {
-		return faultFlow
+		return errFlowControl
 	}
 	if len(data) == 0 && !end {
 		if bad = l.spend(1); bad != nil {
@@ -166,22 +166,22 @@ func (l *link) dataFrame(h frameHeader, p []byte) *fault {
 		}
 	}
 	st := l.streams[h.stream]
-	discard := func(code http2.ErrCode, reason codec.Reason) *fault {
-		l.giveBack(size)
-		return l.refuse(h.stream, code, reason)
+	discard := func(code http2.ErrCode, reason codec.Reason) *connError {
+		l.returnConnWindow(size)
+		return l.rejectStream(h.stream, code, reason)
 	}
 	switch {
 	case st == nil && l.idle(h.stream):
-		return faultFrame
+		return errFrame
 	case st == nil && l.closed.find(h.stream) == closedByUs:
-		l.giveBack(size)
+		l.returnConnWindow(size)
 		return l.spend(0)
 	case st == nil || st.peerEnded || st.reset == closedByPeer:
 		return discard(http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	case st.err != nil:
-		l.giveBack(size)
+		l.returnConnWindow(size)
 		return nil
-	case !st.headed:
+	case !st.gotHeaders:
 		return discard(http2.ErrCodeProtocol, codec.ReasonFrame)
 	}
 	if st.recvWindow -= size; st.recvWindow < 0 && size > 0 {
@@ -192,23 +192,23 @@ func (l *link) dataFrame(h frameHeader, p []byte) *fault {
 			return discard(http2.ErrCodeProtocol, codec.ReasonContentLength)
 		}
 	}
-	if l.holdsTooMuch() {
+	if l.overMemoryLimit() {
 		return discard(http2.ErrCodeEnhanceYourCalm, codec.ReasonMemory)
 	}
 	st.store(data)
-	st.giveBack(size - int64(len(data)))
+	st.returnWindow(size - int64(len(data)))
 	if end {
 		st.endReceived()
 	}
 	return nil
 }
 
-// holdsTooMuch reports whether memory is short and this client has sent more that
+// overMemoryLimit reports whether memory is short and this client has sent more that
 // nobody has pulled yet than a new connection may. (Envoy resets streams in the
 // same way when memory is short.) mu is held.
-func (l *link) holdsTooMuch() bool {
+func (l *link) overMemoryLimit() bool {
 	waiting := l.connWindow() - l.recvWindow - l.credit
-	return !l.opts.client && waiting > defaultWindow && l.eng.Buffered.Load() > 2*heldMost
+	return !l.opts.client && waiting > defaultWindow && l.eng.Buffered.Load() > 2*maxBuffered
 }
 
 // endReceived notes that everything was received. mu is held.
@@ -220,7 +220,7 @@ func (st *stream) endReceived() {
 	wake(st.readable)
 }
 
-func (l *link) headersFrame(h frameHeader, p []byte) *fault {
+func (l *link) headersFrame(h frameHeader, p []byte) *connError {
 	p, bad := unpad(h, p)
 	if bad != nil {
 		return bad
@@ -228,10 +228,10 @@ func (l *link) headersFrame(h frameHeader, p []byte) *fault {
 	l.block.reset()
 	if h.flags.Has(http2.FlagHeadersPriority) {
 		if len(p) < 5 {
-			return faultFrameSize
+			return errFrameSize
 		}
 		if binary.BigEndian.Uint32(p)&maxStreamID == h.stream {
-			l.block.bad(codec.ReasonFrame)
+			l.block.setMalformed(codec.ReasonFrame)
 		}
 		p = p[5:]
 	}
@@ -240,12 +240,12 @@ func (l *link) headersFrame(h frameHeader, p []byte) *fault {
 }
 
 // fragment takes a part of a header section.
-func (l *link) fragment(h frameHeader, p []byte) *fault {
+func (l *link) fragment(h frameHeader, p []byte) *connError {
 	o := &l.partial
 	o.bytes += len(p)
 	most := 2 * l.opts.headerBytes
 	if o.frames++; o.frames > maxContinuations+most/maxFrame || o.bytes > most {
-		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonHeaderFlood}
+		return &connError{http2.ErrCodeEnhanceYourCalm, codec.ReasonHeaderFlood}
 	}
 	if _, err := l.dec.Write(p); err != nil {
 		return badBlock(err)
@@ -259,44 +259,44 @@ func (l *link) fragment(h frameHeader, p []byte) *fault {
 	o.active = false
 	l.readUntil.Store(0)
 	l.block.finish()
-	return l.side.header(o.id, o.end)
+	return l.side.onHeaders(o.id, o.end)
 }
 
-func badBlock(err error) *fault {
+func badBlock(err error) *connError {
 	if errors.Is(err, hpack.ErrStringLength) {
-		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonHeaderFlood}
+		return &connError{http2.ErrCodeEnhanceYourCalm, codec.ReasonHeaderFlood}
 	}
-	return &fault{http2.ErrCodeCompression, codec.ReasonCompression}
+	return &connError{http2.ErrCodeCompression, codec.ReasonCompression}
 }
 
-func (l *link) priorityFrame(h frameHeader, p []byte) *fault {
+func (l *link) priorityFrame(h frameHeader, p []byte) *connError {
 	if bad := l.spend(1); bad != nil {
 		return bad
 	}
 	switch {
 	case len(p) != 5:
-		return l.refuse(h.stream, http2.ErrCodeFrameSize, codec.ReasonFrameSize)
+		return l.rejectStream(h.stream, http2.ErrCodeFrameSize, codec.ReasonFrameSize)
 	case binary.BigEndian.Uint32(p)&maxStreamID == h.stream:
-		return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonFrame)
+		return l.rejectStream(h.stream, http2.ErrCodeProtocol, codec.ReasonFrame)
 	}
 	return nil
 }
 
-func (l *link) resetFrame(h frameHeader, p []byte) *fault {
+func (l *link) resetFrame(h frameHeader, p []byte) *connError {
 	code := http2.ErrCode(binary.BigEndian.Uint32(p))
 	st := l.streams[h.stream]
 	if st == nil {
 		if l.idle(h.stream) {
-			return faultFrame
+			return errFrame
 		}
 		return l.spendLate(h.stream)
 	}
 	if st.reset == closedByPeer {
 		return l.spend(1)
 	}
-	var bad *fault
+	var bad *connError
 	if !st.answered && !l.opts.client {
-		bad = l.wasted()
+		bad = l.countReset()
 	}
 	if code == http2.ErrCodeNo && l.opts.client && st.peerEnded {
 		// The answer is complete; the rest of the request is not wanted.
@@ -311,17 +311,17 @@ func (l *link) resetFrame(h frameHeader, p []byte) *fault {
 	return bad
 }
 
-func (l *link) windowFrame(h frameHeader, p []byte) *fault {
+func (l *link) windowFrame(h frameHeader, p []byte) *connError {
 	n := int64(binary.BigEndian.Uint32(p) & maxStreamID)
 	if bad := l.spendUpdate(); bad != nil {
 		return bad
 	}
 	if h.stream == 0 {
 		if n == 0 {
-			return faultFrame
+			return errFrame
 		}
 		if l.sendWindow += n; l.sendWindow > maxWindow {
-			return faultFlow
+			return errFlowControl
 		}
 		l.windowOpened(n)
 		l.wakeBlocked()
@@ -330,14 +330,14 @@ func (l *link) windowFrame(h frameHeader, p []byte) *fault {
 	st := l.streams[h.stream]
 	switch {
 	case st == nil && l.idle(h.stream):
-		return faultFrame
+		return errFrame
 	case st == nil:
 		return nil
 	case n == 0:
-		return l.refuse(h.stream, http2.ErrCodeProtocol, codec.ReasonFlowControl)
+		return l.rejectStream(h.stream, http2.ErrCodeProtocol, codec.ReasonFlowControl)
 	}
 	if st.sendWindow += n; st.sendWindow > maxWindow {
-		return l.refuse(h.stream, http2.ErrCodeFlowControl, codec.ReasonFlowControl)
+		return l.rejectStream(h.stream, http2.ErrCodeFlowControl, codec.ReasonFlowControl)
 	}
 	wake(st.writable)
 	return nil

@@ -92,7 +92,7 @@ func parseTarget(b []byte, i int, req *exchange.Request, limit int) (int, codec.
 	i += codec.ParsePath(view(b[i:]), req)
 	if i < len(b) && b[i] == '%' {
 		if len(b)-i < 3 {
-			return needMore, targetSoFar(i-start, limit)
+			return needMore, checkTargetLength(i-start, limit)
 		}
 		return needMore, codec.ReasonTarget
 	}
@@ -136,7 +136,7 @@ func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, codec.
 		i++
 	}
 	if i == len(b) {
-		return needMore, targetSoFar(i, limit)
+		return needMore, checkTargetLength(i, limit)
 	}
 	if c := b[i]; c != '/' && c != '?' && c != ' ' {
 		return needMore, badTarget(c)
@@ -148,7 +148,7 @@ func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, codec.
 	return i, codec.ReasonNone
 }
 
-func targetSoFar(n, limit int) codec.Reason {
+func checkTargetLength(n, limit int) codec.Reason {
 	if n > limit {
 		return codec.ReasonTargetTooLong
 	}
@@ -188,7 +188,7 @@ func badVersion(b []byte) codec.Reason {
 
 // finishRequest judges the head as a whole.
 func finishRequest(req *exchange.Request, h *head) codec.Reason {
-	if reason := h.framing(req.Proto); reason != codec.ReasonNone {
+	if reason := h.checkFraming(req.Proto); reason != codec.ReasonNone {
 		return reason
 	}
 	if h.Hosts > 1 || (h.Hosts == 0 && req.Proto == exchange.HTTP11) || (h.Hosts == 1 && !codec.ValidAuthority(h.Host)) {
@@ -211,7 +211,7 @@ func finishRequest(req *exchange.Request, h *head) codec.Reason {
 	}
 	req.Upgrade = ""
 	if req.Proto == exchange.HTTP11 && !hasBody {
-		req.Upgrade = h.switchTo()
+		req.Upgrade = h.upgradeProtocol()
 	}
 	h.dropNamed(&req.Header)
 	return codec.ReasonNone

@@ -7,24 +7,24 @@ package http2
 // reset. They are no fault, however many streams are closed meanwhile.
 type closedRing struct {
 	ids [64]uint32
-	how [64]closedHow
+	how [64]closeKind
 	n   int
 	// resets is the highest ID of the streams that we have reset and that are
 	// no longer in ids. Any stream up to it may be one of them.
 	resets uint32
 }
 
-// closedHow is how a stream was closed.
-type closedHow uint8
+// closeKind is how a stream was closed.
+type closeKind uint8
 
 const (
-	closedLong   closedHow = iota // too long ago to tell, or never open
-	closedBoth                    // both sides have ended it
-	closedByPeer                  // the peer has reset it
-	closedByUs                    // we have: frames may still be on their way
+	closedUnknown closeKind = iota // too long ago to tell, or never open
+	closedBoth                     // both sides have ended it
+	closedByPeer                   // the peer has reset it
+	closedByUs                     // we have: frames may still be on their way
 )
 
-func (r *closedRing) add(id uint32, how closedHow) {
+func (r *closedRing) add(id uint32, how closeKind) {
 	i := r.n % len(r.ids)
 	if r.how[i] == closedByUs {
 		r.resets = max(r.resets, r.ids[i])
@@ -33,7 +33,7 @@ func (r *closedRing) add(id uint32, how closedHow) {
 	r.n++
 }
 
-func (r *closedRing) find(id uint32) closedHow {
+func (r *closedRing) find(id uint32) closeKind {
 	for i, known := range r.ids {
 		if known == id {
 			return r.how[i]
@@ -42,5 +42,5 @@ func (r *closedRing) find(id uint32) closedHow {
 	if id <= r.resets {
 		return closedByUs
 	}
-	return closedLong
+	return closedUnknown
 }

@@ -9,22 +9,22 @@ import (
 
 // prepare writes the request into the out buffer, with its body if all of it has
 // arrived.
-func (call *upstreamRequest) prepare() {
-	req := &call.x.Request
-	call.outBuffer = call.t.eng.GetBuffer(codec.BufferLarge)
+func (ur *upstreamRequest) prepare() {
+	req := &ur.x.Request
+	ur.outBuffer = ur.t.eng.GetBuffer(codec.BufferLarge)
 	kind, length := requestFraming(req)
-	out := appendRequest(call.outBuffer.B[:0], req, call.t.options.Address, kind, length)
-	call.whole = kind == bodyNone
+	out := appendRequest(ur.outBuffer.B[:0], req, ur.t.options.Address, kind, length)
+	ur.allBuffered = kind == bodyNone
 	if kind != bodyNone {
 		var piece []byte
-		if piece, call.whole = req.Body.Buffered(); call.whole {
+		if piece, ur.allBuffered = req.Body.Buffered(); ur.allBuffered {
 			out = appendPiece(out, kind, piece)
 			if kind == bodyChunked {
 				out = appendLastChunk(out, req.Body.Trailer())
 			}
 		}
 	}
-	call.out = out
+	ur.out = out
 }
 
 func requestFraming(req *exchange.Request) (bodyKind, int64) {
@@ -42,38 +42,38 @@ var errBeforeRequest = errors.New("endpoint answered or closed before the reques
 
 // send writes the request as far as it is known, and waits for the response
 // if it is known completely.
-func (call *upstreamRequest) send() (failure *exchange.Error, again bool) {
-	c := call.c
+func (ur *upstreamRequest) send() (failure *exchange.Error, retry bool) {
+	c := ur.c
 	if c.raw != nil {
-		c.limit(call.headUntil, nil)
+		c.setReadLimit(ur.headUntil, nil)
 		if err := c.rawRead(c.stepFn); err != nil {
-			return call.failed(exchange.PhaseAwait, err), false
+			return ur.classify(exchange.PhaseAwait, err), false
 		}
 	} else {
-		call.dead = !c.quiet()
+		ur.dead = !c.quiet()
 	}
-	if call.dead {
-		if call.reused {
+	if ur.dead {
+		if ur.reused {
 			return nil, true
 		}
 		// A proxy at its connection limit may answer before it gets a request. That
 		// response belongs to no request, and the next endpoint may be free.
-		return call.failed(exchange.PhaseSend, errBeforeRequest), false
+		return ur.classify(exchange.PhaseSend, errBeforeRequest), false
 	}
-	if call.sendErr != 0 {
-		if call.reused && call.wrote == 0 {
+	if ur.sendErr != 0 {
+		if ur.reused && ur.wrote == 0 {
 			return nil, true
 		}
-		return call.failed(exchange.PhaseSend, call.sendErr), false
+		return ur.classify(exchange.PhaseSend, ur.sendErr), false
 	}
-	if call.step != stepCheck {
+	if ur.step != stepCheck {
 		return nil, false
 	}
-	n, err := c.write(call.out[call.wrote:], call.writeIdle())
-	call.wrote += n
+	n, err := c.write(ur.out[ur.wrote:], ur.writeTimeout())
+	ur.wrote += n
 	if err != nil {
-		return call.failed(exchange.PhaseSend, err), false
+		return ur.classify(exchange.PhaseSend, err), false
 	}
-	call.dropOut()
+	ur.dropOut()
 	return nil, false
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/grayfed/grayfed/edge/codec"
 )
 
-// share is how the streams to an endpoint share the flow-control window of their
+// windowShare is how the streams to an endpoint share the flow-control window of their
 // connection.
 //
 // An endpoint that stops reading one request keeps the part of the window which
@@ -18,40 +18,40 @@ import (
 // read. One might wait until all of it is used, and thus for the reserve. If an endpoint
 // has never opened the window in a small step, the reserve ends after a while in which
 // the window stays shut. Small windows have no reserve before such a step.
-type share struct {
-	widest int64 // the largest window that the endpoint has given the connection, in bytes
-	opened bool  // the endpoint has opened the window since the last tick
-	steps  bool  // it has opened the window in a small step
-	shut   int   // ticks in a row in which an upload waited and the window stayed shut, up to shutMost
+type windowShare struct {
+	widest       int64 // the largest window that the endpoint has given the connection, in bytes
+	opened       bool  // the endpoint has opened the window since the last tick
+	smallSteps   bool  // it has opened the window in a small step
+	stalledTicks int   // ticks in a row in which an upload waited and the window stayed shut, up to maxStalledTicks
 }
 
 const (
-	// reserveMost bounds the reserve, in bytes. Some endpoints have a window of 2 GiB
+	// maxReserve bounds the reserve, in bytes. Some endpoints have a window of 2 GiB
 	// and open it again when three quarters are used (nginx).
-	reserveMost = 128 << 10
+	maxReserve = 128 << 10
 	// smallWindow is the largest window, in bytes, that has a reserve only after a small
 	// step.
 	smallWindow = 4 * defaultWindow
 	// unreported is how many bytes an endpoint may have read without opening the window
 	// again: Go's server opens it by 4 KiB at least.
 	unreported = 4 << 10
-	// shutMost is after how many ticks the reserve ends.
-	shutMost = int(time.Second / codec.SweepInterval)
+	// maxStalledTicks is after how many ticks the reserve ends.
+	maxStalledTicks = int(time.Second / codec.SweepInterval)
 )
 
-// lastPart returns how many bytes the reserve has, if there is one.
-func (s *share) lastPart() int64 { return min(s.widest/8, reserveMost) }
+// reserveSize returns how many bytes the reserve has, if there is one.
+func (s *windowShare) reserveSize() int64 { return min(s.widest/8, maxReserve) }
 
-// connRoom returns how many bytes of the connection's window the stream may use
+// connQuota returns how many bytes of the connection's window the stream may use
 // now. Of the reserve it may have at most as many bytes unread as it leaves to
 // others. mu is held.
-func (st *stream) connRoom() int64 {
+func (st *stream) connQuota() int64 {
 	l, s := st.l, &st.l.share
-	if !l.opts.client || !s.steps && (s.widest <= smallWindow || s.shut == shutMost) {
+	if !l.opts.client || !s.smallSteps && (s.widest <= smallWindow || s.stalledTicks == maxStalledTicks) {
 		return l.sendWindow
 	}
 	unread := max(0, l.peer.window-st.sendWindow-unreported)
-	return max(l.sendWindow-s.lastPart(), (l.sendWindow-unread)/2)
+	return max(l.sendWindow-s.reserveSize(), (l.sendWindow-unread)/2)
 }
 
 // windowOpened notes that the peer has just opened the connection's window by n
@@ -60,27 +60,27 @@ func (l *link) windowOpened(n int64) {
 	s := &l.share
 	s.opened = true
 	s.widest = max(s.widest, l.sendWindow)
-	s.steps = s.steps || n <= s.lastPart()/2 && l.sendWindow-n >= s.lastPart()
+	s.smallSteps = s.smallSteps || n <= s.reserveSize()/2 && l.sendWindow-n >= s.reserveSize()
 }
 
-// windowShut reports whether an upload waits while hardly anything is left of the
+// windowStalled reports whether an upload waits while hardly anything is left of the
 // connection's window, or while little is left that the endpoint has not added to since
 // the last call. It is called at each tick.
-func (l *link) windowShut() bool {
+func (l *link) windowStalled() bool {
 	l.mu.Lock()
 	defer l.unlock()
 	s := &l.share
-	little := s.lastPart()
+	little := s.reserveSize()
 	if s.opened {
 		little /= 4
 	}
 	shut := l.sendWindow <= little && l.uploadWaits()
-	if s.shut < shutMost {
-		s.shut++
+	if s.stalledTicks < maxStalledTicks {
+		s.stalledTicks++
 		if !shut || s.opened {
-			s.shut = 0
+			s.stalledTicks = 0
 		}
-		if s.shut == shutMost {
+		if s.stalledTicks == maxStalledTicks {
 			l.wakeBlocked()
 		}
 	}

@@ -21,17 +21,17 @@ type upstreamConn struct {
 	since        int64           // the engine's time at which it was opened
 	capacity     atomic.Int32    // exchanges it may carry; 0 when it takes no more
 	reserved     int             // the transport's mu; slots in use
-	leaving      bool            // the transport's mu; it takes no more exchanges and ends after the last one
+	retired      bool            // the transport's mu; it takes no more exchanges and ends after the last one
 	slotsKnown   bool            // the transport's mu; slots is set
 	slots        int             // the transport's mu; exchanges that it may carry at once
 	failure      *exchange.Error // the transport's mu; why it has ended
 	limitApplied bool            // mu; capacity follows the endpoint's settings, or the default if they are late
 	pings        int             // mu; PINGs since the last response; see ping
 	pingAt       int64           // mu; the engine's time of the last of them
-	accused      bool            // mu; the endpoint has sent GOAWAY with an error code
+	errorGoAway  bool            // mu; the endpoint has sent GOAWAY with an error code
 	suspected    atomic.Bool     // see suspect and quiet; nothing has been received since
-	crowded      atomic.Bool     // uploads wait for the connection's window; see link.windowShut
-	greeted      chan struct{}   // closed when the endpoint's settings have come or the connection has ended
+	congested    atomic.Bool     // uploads wait for the connection's window; see link.windowStalled
+	settingsDone chan struct{}   // closed when the endpoint's settings have come or the connection has ended
 	done         chan struct{}   // closed when the reader has ended
 }
 
@@ -41,10 +41,10 @@ var _ side = (*upstreamConn)(nil)
 type connState uint8
 
 const (
-	connUsable    connState = iota
-	connCrowded             // uploads would have to wait
-	connSilent              // the endpoint's settings have not come: it may limit its connections
-	connSuspected           // it may be lost; see upstreamConn.suspect
+	connUsable           connState = iota
+	connCongested                  // uploads would have to wait
+	connAwaitingSettings           // the endpoint's settings have not come: it may limit its connections
+	connSuspected                  // it may be lost; see upstreamConn.suspect
 )
 
 // state returns the connection's state, except for its free slots.
@@ -52,24 +52,24 @@ func (c *upstreamConn) state() connState {
 	switch {
 	case c.suspected.Load():
 		return connSuspected
-	case c.silent():
-		return connSilent
-	case c.crowded.Load():
-		return connCrowded
+	case c.awaitsSettings():
+		return connAwaitingSettings
+	case c.congested.Load():
+		return connCongested
 	}
 	return connUsable
 }
 
 // newUpstreamConn starts an HTTP/2 connection on nc, and its reader.
 func newUpstreamConn(t *Transport, nc net.Conn) *upstreamConn {
-	c := &upstreamConn{t: t, since: t.eng.Now(), greeted: make(chan struct{}), done: make(chan struct{})}
+	c := &upstreamConn{t: t, since: t.eng.Now(), settingsDone: make(chan struct{}), done: make(chan struct{})}
 	c.init(nc, t.eng, c, &t.link)
 	c.nextID = 1
 	// The endpoint has not said yet how many streams it allows. One is safe.
 	c.capacity.Store(1)
-	c.out = append(c.room(), preface...) // without mu: nobody else has c yet
+	c.out = append(c.output(), preface...) // without mu: nobody else has c yet
 	c.queued = int64(len(preface))
-	c.greet(
+	c.queueSettings(
 		http2.Setting{ID: http2.SettingEnablePush, Val: 0},
 		http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: 0},
 		http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.startWindow())},
@@ -89,57 +89,57 @@ func (c *upstreamConn) run() {
 			c.capacity.Store(0)
 			c.t.retire(c, &exchange.Error{
 				Phase: exchange.PhaseConnect, Fault: exchange.FaultUpstream, Shared: true, // the exchange on this connection reports the event
-				Err: fmt.Errorf("connect to %s: connection ended before the endpoint's settings: %w", c.t.options.Address, lost(err)),
+				Err: fmt.Errorf("connect to %s: connection ended before the endpoint's settings: %w", c.t.options.Address, unexpectedEOF(err)),
 			})
 		},
-		func() { c.goodbye(err) },
-		c.settingsKnown,
+		func() { c.shutdown(err) },
+		c.endSettingsWait,
 		func() { c.eng.Remove(c) },
-		c.t.forget,
+		c.t.connClosed,
 	)
 }
 
-// settingsKnown ends the wait for the endpoint's settings.
-func (c *upstreamConn) settingsKnown() {
-	if c.silent() {
-		close(c.greeted)
+// endSettingsWait ends the wait for the endpoint's settings.
+func (c *upstreamConn) endSettingsWait() {
+	if c.awaitsSettings() {
+		close(c.settingsDone)
 	}
 }
 
-// leave ends a connection without exchanges.
-func (c *upstreamConn) leave() {
+// closeUnused ends a connection without exchanges.
+func (c *upstreamConn) closeUnused() {
 	c.mu.Lock()
 	defer c.unlock()
 	c.capacity.Store(0)
 	c.end()
 }
 
-// greetNow sends the preface and the settings, which otherwise go with the
+// flushPreface sends the preface and the settings, which otherwise go with the
 // first request.
-func (c *upstreamConn) greetNow() {
+func (c *upstreamConn) flushPreface() {
 	c.mu.Lock()
 	defer c.unlock()
-	c.flushElsewhere()
+	c.flushAsync()
 }
 
-// batch implements [side].
-func (c *upstreamConn) batch() {
-	if c.settled {
-		c.settingsKnown()
+// onBatchEnd implements [side].
+func (c *upstreamConn) onBatchEnd() {
+	if c.gotSettings {
+		c.endSettingsWait()
 	}
-	if slots, changed := c.resize(); changed {
-		c.t.resized(c, slots)
+	if slots, changed := c.updateLimit(); changed {
+		c.t.setSlots(c, slots)
 	}
 }
 
-// resize applies the limit of the endpoint's settings once they have come. It
+// updateLimit applies the limit of the endpoint's settings once they have come. It
 // returns the limit and reports whether it has changed. It also has the queue
 // written.
-func (c *upstreamConn) resize() (slots int, changed bool) {
+func (c *upstreamConn) updateLimit() (slots int, changed bool) {
 	c.mu.Lock()
 	defer c.unlock()
-	c.flushElsewhere()
-	if !c.settled {
+	c.flushAsync()
+	if !c.gotSettings {
 		return 0, false
 	}
 	return c.applyLimit()
@@ -157,10 +157,10 @@ func (c *upstreamConn) assumeLimit(now int64) (slots int, changed bool) {
 	return c.applyLimit()
 }
 
-// silent reports whether the endpoint's settings have not come.
-func (c *upstreamConn) silent() bool {
+// awaitsSettings reports whether the endpoint's settings have not come.
+func (c *upstreamConn) awaitsSettings() bool {
 	select {
-	case <-c.greeted:
+	case <-c.settingsDone:
 		return false
 	default:
 		return true
@@ -171,7 +171,7 @@ func (c *upstreamConn) silent() bool {
 // MaxStreamsPerConn allow. It reports whether that is new, or the connection was
 // suspected. mu is held.
 func (c *upstreamConn) applyLimit() (slots int, changed bool) {
-	if c.gone || c.ending || c.err != nil {
+	if c.gotGoAway || c.ending || c.err != nil {
 		return 0, false
 	}
 	changed = !c.limitApplied || c.suspected.Load()
@@ -183,8 +183,8 @@ func (c *upstreamConn) applyLimit() (slots int, changed bool) {
 
 var errGoneAway = errors.New("endpoint takes no more exchanges on this connection")
 
-// goAway implements [side].
-func (c *upstreamConn) goAway(last uint32, code http2.ErrCode) {
+// onGoAway implements [side].
+func (c *upstreamConn) onGoAway(last uint32, code http2.ErrCode) {
 	c.refuseAbove(last, code)
 	c.t.retire(c, nil)
 }
@@ -194,12 +194,12 @@ func (c *upstreamConn) goAway(last uint32, code http2.ErrCode) {
 func (c *upstreamConn) refuseAbove(last uint32, code http2.ErrCode) {
 	c.mu.Lock()
 	defer c.unlock()
-	c.accused = c.accused || code != http2.ErrCodeNo
+	c.errorGoAway = c.errorGoAway || code != http2.ErrCodeNo
 	c.capacity.Store(0)
-	c.gone = true
+	c.gotGoAway = true
 	for id, st := range c.streams {
 		if id > last && st.err == nil {
-			st.call.refused = true
+			st.request.refused = true
 			st.resetByPeer()
 			st.fail(errGoneAway)
 		}
@@ -212,12 +212,12 @@ func (c *upstreamConn) Sweep(now int64) {
 		return
 	}
 	if slots, changed := c.assumeLimit(now); changed {
-		c.t.resized(c, slots)
+		c.t.setSlots(c, slots)
 	}
-	if shut := c.windowShut(); c.crowded.Swap(shut) && !shut {
+	if shut := c.windowStalled(); c.congested.Swap(shut) && !shut {
 		c.t.serveQueue()
 	}
-	idle, lost := c.quiet(now)
+	idle, lost := c.checkLiveness(now)
 	if lost {
 		c.kill(fmt.Errorf("ping: %w", exchange.ErrTimeout))
 	} else if idle {
@@ -225,26 +225,26 @@ func (c *upstreamConn) Sweep(now int64) {
 	}
 }
 
-// silences is for how many times PingInterval an endpoint may send nothing after a PING.
+// maxSilentIntervals is for how many times PingInterval an endpoint may send nothing after a PING.
 // One with a single thread does not answer while it works on a request, but its system
 // still receives what is sent.
-const silences = 4
+const maxSilentIntervals = 4
 
-// quiet reports whether the connection has had no stream for IdleTimeout, and
+// checkLiveness reports whether the connection has had no stream for IdleTimeout, and
 // whether it is lost. After a PING that is not answered within PingTimeout, new
 // exchanges use other connections. It also has the queue written.
-func (c *upstreamConn) quiet(now int64) (idle, lost bool) {
+func (c *upstreamConn) checkLiveness(now int64) (idle, lost bool) {
 	o := &c.t.options
 	c.mu.Lock()
 	defer c.unlock()
-	if c.heard.Load() > c.pinged {
-		c.pinged = 0
+	if c.lastRead.Load() > c.pingSent {
+		c.pingSent = 0
 	}
-	c.flushElsewhere()
-	idle = c.quietSince != 0 && now-c.quietSince > int64(o.IdleTimeout)
-	if c.pinged != 0 && now-c.pinged > int64(o.PingTimeout) {
+	c.flushAsync()
+	idle = c.idleSince != 0 && now-c.idleSince > int64(o.IdleTimeout)
+	if c.pingSent != 0 && now-c.pingSent > int64(o.PingTimeout) {
 		c.suspected.Store(true)
-		lost = now-c.pinged > silences*int64(o.PingInterval) || socket.Unreachable(c.nc)
+		lost = now-c.pingSent > maxSilentIntervals*int64(o.PingInterval) || socket.Unreachable(c.nc)
 	}
 	return idle, lost
 }
@@ -252,18 +252,18 @@ func (c *upstreamConn) quiet(now int64) (idle, lost bool) {
 // probe sends a PING along with an exchange if the endpoint has been silent for
 // PingInterval. mu is held.
 func (c *upstreamConn) probe() {
-	if c.eng.Now()-c.heard.Load() > int64(c.t.options.PingInterval) {
+	if c.eng.Now()-c.lastRead.Load() > int64(c.t.options.PingInterval) {
 		c.ping()
 	}
 }
 
 const (
-	// pingsMost is how many PINGs may be sent between two responses, and pingsApart
+	// maxPings is how many PINGs may be sent between two responses, and pingSpacing
 	// the time after which there may be one more. gRPC servers end a connection, with
 	// all of its streams, at the third PING too many: one that comes within 5 min of
 	// the last without a response between them. Streams may be silent for long.
-	pingsMost  = 2
-	pingsApart = 5*time.Minute + 10*time.Second
+	maxPings    = 2
+	pingSpacing = 5*time.Minute + 10*time.Second
 )
 
 // ping sends a PING unless one is not answered yet. It reports false if there may be
@@ -271,14 +271,14 @@ const (
 func (c *upstreamConn) ping() bool {
 	now := c.eng.Now()
 	switch {
-	case c.pinged != 0:
+	case c.pingSent != 0:
 		return true
-	case c.pings >= pingsMost && now-c.pingAt < int64(pingsApart):
+	case c.pings >= maxPings && now-c.pingAt < int64(pingSpacing):
 		return false
 	}
 	c.pings++
-	c.pinged, c.pingAt = now, now
-	c.put(appendPing(c.room(), 0, pingHealth))
+	c.pingSent, c.pingAt = now, now
+	c.setOutput(appendPing(c.output(), 0, pingHealth))
 	return true
 }
 
@@ -288,8 +288,8 @@ func (c *upstreamConn) ping() bool {
 // finds out, and new exchanges use other connections until something is received. mu
 // is held.
 func (c *upstreamConn) suspect(sent int64) {
-	now, heard := c.eng.Now(), c.heard.Load()
-	if c.settled && heard >= sent || now-sent <= int64(codec.SweepInterval) {
+	now, heard := c.eng.Now(), c.lastRead.Load()
+	if c.gotSettings && heard >= sent || now-sent <= int64(codec.SweepInterval) {
 		return
 	}
 	// If no PING may be sent, the connection is suspected once a PING would have shown
@@ -299,18 +299,18 @@ func (c *upstreamConn) suspect(sent int64) {
 	}
 }
 
-// header implements [side].
-func (c *upstreamConn) header(id uint32, end bool) *fault {
+// onHeaders implements [side].
+func (c *upstreamConn) onHeaders(id uint32, end bool) *connError {
 	c.mu.Lock()
 	defer c.unlock()
 	st := c.streams[id]
 	switch {
 	case st == nil && c.idle(id):
-		return faultFrame
+		return errFrame
 	case st == nil && c.closed.find(id) == closedByUs:
 		return c.spendLate(id)
 	case st == nil || st.peerEnded || st.reset == closedByPeer:
-		return c.refuse(id, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
+		return c.rejectStream(id, http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	case st.err != nil:
 		return nil
 	}
@@ -319,13 +319,13 @@ func (c *upstreamConn) header(id uint32, end bool) *fault {
 		c.t.responded.Store(now)
 	}
 	var reason codec.Reason
-	if st.call.headed {
-		reason = st.call.takeTrailer(&c.block, end)
+	if st.request.gotHeaders {
+		reason = st.request.parseTrailer(&c.block, end)
 	} else {
-		reason = st.call.takeHead(&c.block, end)
+		reason = st.request.parseHead(&c.block, end)
 	}
 	if reason != codec.ReasonNone {
-		return c.refuse(id, http2.ErrCodeProtocol, reason)
+		return c.rejectStream(id, http2.ErrCodeProtocol, reason)
 	}
 	wake(st.readable)
 	return nil

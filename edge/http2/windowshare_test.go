@@ -150,7 +150,7 @@ func (t *Transport) stalled() (n int) {
 	for _, c := range t.conns {
 		c.mu.Lock()
 		for _, st := range c.streams {
-			if st.blocked && st.room() == 0 {
+			if st.blocked && st.sendQuota() == 0 {
 				n++
 			}
 		}

@@ -10,35 +10,35 @@ import (
 )
 
 // receive reads response heads up to the final one.
-func (call *upstreamRequest) receive() *exchange.Error {
-	c, in, resp := call.c, &call.in, &call.x.Response
-	if call.step == stepReceived {
+func (ur *upstreamRequest) receive() *exchange.Error {
+	c, in, resp := ur.c, &ur.in, &ur.x.Response
+	if ur.step == stepReceived {
 		n, err := c.readResult()
 		if err != nil {
-			return call.failed(exchange.PhaseAwait, err)
+			return ur.classify(exchange.PhaseAwait, err)
 		}
 		in.w = n
 	} else {
-		call.takeIn()
+		ur.takeIn()
 	}
 	for interim := (codec.InterimBudget{}); ; {
 		resp.Reset()
-		call.head.reset()
-		n, proto, reason := parseResponse(in.buf[in.r:in.w], resp, &call.head, call.t.limits)
-		if reason == codec.ReasonNone && n > call.t.limits.bytes {
+		ur.head.reset()
+		n, proto, reason := parseResponse(in.buf[in.r:in.w], resp, &ur.head, ur.t.limits)
+		if reason == codec.ReasonNone && n > ur.t.limits.bytes {
 			reason = codec.ReasonFieldsTooLarge
 		}
 		if reason != codec.ReasonNone {
-			return call.malformed(reason)
+			return ur.malformed(reason)
 		}
 		if n == needMore {
-			if failure := call.more(); failure != nil {
+			if failure := ur.readMoreHead(); failure != nil {
 				return failure
 			}
 			continue
 		}
 		if resp.Status == 101 {
-			return call.switchProtocol(n)
+			return ur.switchProtocol(n)
 		}
 		if resp.Status >= 200 {
 			if len(in.buf)-in.r-n < headRoom {
@@ -47,27 +47,27 @@ func (call *upstreamRequest) receive() *exchange.Error {
 				continue // parse again, so that the fields point into the new buffer
 			}
 			in.r += n
-			return call.startBody(proto)
+			return ur.startBody(proto)
 		}
 		in.r += n
-		if !interim.Spend(n, call.t.eng.Now()) {
-			return call.failed(exchange.PhaseAwait, errManyInterim)
+		if !interim.Spend(n, ur.t.eng.Now()) {
+			return ur.classify(exchange.PhaseAwait, errTooManyInterim)
 		}
-		if resp.Status != 100 && call.x.Interim != nil {
+		if resp.Status != 100 && ur.x.Interim != nil {
 			// A client that cannot be written to shows by the final response.
-			_ = call.x.Interim.WriteInterim(resp.Status, &resp.Header)
+			_ = ur.x.Interim.WriteInterim(resp.Status, &resp.Header)
 		}
 	}
 }
 
-var errManyInterim = errors.New("too many interim responses")
+var errTooManyInterim = errors.New("too many interim responses")
 
 var errNoResponse = errors.New("connection ended before the response")
 
 // malformed returns the failure for a response head that cannot be passed on. Most fields
 // may repeat what the client has sent, so that they say nothing about the endpoint.
-func (call *upstreamRequest) malformed(reason codec.Reason) *exchange.Error {
-	failure := call.failed(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", reason))
+func (ur *upstreamRequest) malformed(reason codec.Reason) *exchange.Error {
+	failure := ur.classify(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", reason))
 	switch reason {
 	case codec.ReasonStatusLine, codec.ReasonContentLength, codec.ReasonTransferEncoding, codec.ReasonLengthAndEncoding, codec.ReasonConnection:
 	default:
@@ -76,23 +76,23 @@ func (call *upstreamRequest) malformed(reason codec.Reason) *exchange.Error {
 	return failure
 }
 
-// more reads more of a response head.
-func (call *upstreamRequest) more() *exchange.Error {
-	in := &call.in
+// readMoreHead reads more of a response head.
+func (ur *upstreamRequest) readMoreHead() *exchange.Error {
+	in := &ur.in
 	if in.r > 0 {
 		in.w = copy(in.buf, in.buf[in.r:in.w])
 		in.r = 0
 	}
-	if in.w == len(in.buf) || in.w >= call.t.limits.bytes {
-		return call.malformed(codec.ReasonFieldsTooLarge)
+	if in.w == len(in.buf) || in.w >= ur.t.limits.bytes {
+		return ur.malformed(codec.ReasonFieldsTooLarge)
 	}
-	until, control := call.headUntil, (*readControl)(nil)
-	if call.upload != nil {
-		until, control = call.deadline, &call.upload.response // at its end the upload sets the limit for the head
+	until, control := ur.headUntil, (*readControl)(nil)
+	if ur.upload != nil {
+		until, control = ur.deadline, &ur.upload.response // at its end the upload sets the limit for the head
 	}
-	n, err := call.c.read(in.buf[in.w:], until, control)
+	n, err := ur.c.read(in.buf[in.w:], until, control)
 	if err != nil {
-		return call.failed(exchange.PhaseAwait, err)
+		return ur.classify(exchange.PhaseAwait, err)
 	}
 	in.w += n
 	return nil
@@ -118,11 +118,11 @@ func responseFraming(method string, status int, h *head) (bodyKind, int64) {
 }
 
 // startBody prepares the body that follows a final response's head.
-func (call *upstreamRequest) startBody(proto exchange.Proto) *exchange.Error {
-	in, resp := &call.in, &call.x.Response
-	in.pace, in.deadline, in.control = codec.Pace{Idle: call.x.Timeouts.Idle}, call.deadline, nil
-	call.keep = call.head.persistent(proto)
-	kind, announced := responseFraming(call.x.Request.Method, resp.Status, &call.head)
+func (ur *upstreamRequest) startBody(proto exchange.Proto) *exchange.Error {
+	in, resp := &ur.in, &ur.x.Response
+	in.pace, in.deadline, in.control = codec.Pace{Idle: ur.x.Timeouts.Idle}, ur.deadline, nil
+	ur.reusable = ur.head.persistent(proto)
+	kind, announced := responseFraming(ur.x.Request.Method, resp.Status, &ur.head)
 	in.start(kind, announced)
 	resp.ContentLength = announced
 	switch kind {
@@ -130,20 +130,20 @@ func (call *upstreamRequest) startBody(proto exchange.Proto) *exchange.Error {
 		if resp.Status == http.StatusNoContent {
 			resp.ContentLength = 0
 			// What is announced must not come; if it does, it is no response.
-			call.keep = call.keep && announced <= 0 && call.head.codings == 0
+			ur.reusable = ur.reusable && announced <= 0 && ur.head.codings == 0
 		}
 	case bodyChunked:
 		if reason := in.decodeAhead(); reason != codec.ReasonNone {
-			return call.failed(exchange.PhaseReceive, fmt.Errorf("malformed response: %w", reason))
+			return ur.classify(exchange.PhaseReceive, fmt.Errorf("malformed response: %w", reason))
 		}
 	case bodyUntilClose:
-		call.keep = false
+		ur.reusable = false
 	default:
 	}
 	if in.kind == bodyNone || (in.kind == bodyLength && announced == 0) {
-		call.finish()
+		ur.finish()
 	} else {
-		resp.Body = call
+		resp.Body = ur
 	}
 	return nil
 }

@@ -19,18 +19,18 @@ const (
 	controlLimit = 1000
 )
 
-// room returns the queue. The caller appends to it and passes it to put. mu is
+// output returns the queue. The caller appends to it and passes it to put. mu is
 // held.
-func (l *link) room() []byte {
+func (l *link) output() []byte {
 	if l.out == nil {
-		l.outHome = l.eng.GetBuffer(codec.BufferIO)
-		l.out = l.outHome.B[:0]
+		l.outBuffer = l.eng.GetBuffer(codec.BufferIO)
+		l.out = l.outBuffer.B[:0]
 	}
 	return l.out
 }
 
-// put takes the queue after something was appended to it. mu is held.
-func (l *link) put(out []byte) {
+// setOutput takes the queue after something was appended to it. mu is held.
+func (l *link) setOutput(out []byte) {
 	l.queued += int64(len(out) - len(l.out))
 	l.out = out
 }
@@ -43,15 +43,15 @@ func (l *link) appendHeader(encoded []byte, id uint32, end bool) []byte {
 		l.peer.shrunk = false
 		encoded = append([]byte{0x20}, encoded...)
 	}
-	return appendHeaderBlock(l.room(), encoded, id, end, maxFrame)
+	return appendHeaderBlock(l.output(), encoded, id, end, maxFrame)
 }
 
-// answer queues a reply to a frame of the peer. It returns a fault if the peer
+// queueReply queues a reply to a frame of the peer. It returns a fault if the peer
 // does not read such replies. mu is held.
-func (l *link) answer(out []byte) *fault {
-	l.put(out)
+func (l *link) queueReply(out []byte) *connError {
+	l.setOutput(out)
 	if l.control++; l.control > controlLimit {
-		return &fault{http2.ErrCodeEnhanceYourCalm, codec.ReasonQueue}
+		return &connError{http2.ErrCodeEnhanceYourCalm, codec.ReasonQueue}
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (l *link) flush() {
 	if l.opts.client {
 		// Exchanges have their own deadlines and clients: none of them may block on
 		// an endpoint that does not read.
-		l.flushElsewhere()
+		l.flushAsync()
 		return
 	}
 	if l.flushing || len(l.out) == 0 || l.broken {
@@ -85,9 +85,9 @@ func (l *link) flush() {
 	l.stopFlushing()
 }
 
-// flushElsewhere has a worker write the queue, for callers that must not block.
+// flushAsync has a worker write the queue, for callers that must not block.
 // mu is held.
-func (l *link) flushElsewhere() {
+func (l *link) flushAsync() {
 	if !l.flushing && len(l.out) > 0 && !l.broken {
 		l.flushing = true
 		l.eng.Go(l)
@@ -108,10 +108,10 @@ func (l *link) Run() {
 func (l *link) stopFlushing() {
 	l.flushing = false
 	if l.broken {
-		l.freeOut(l.out, l.outHome)
-		l.out, l.outHome = nil, nil
+		l.freeOut(l.out, l.outBuffer)
+		l.out, l.outBuffer = nil, nil
 	}
-	l.flushed.Broadcast()
+	l.changed.Broadcast()
 }
 
 // freeOut gives a queue's buffer back; one that had to grow is left to the
@@ -124,8 +124,8 @@ func (l *link) freeOut(out []byte, home *codec.Buffer) {
 
 // write writes what is queued now. mu is held, but not while it writes.
 func (l *link) write() {
-	out, home := l.out, l.outHome
-	l.out, l.outHome, l.control = nil, nil, 0
+	out, home := l.out, l.outBuffer
+	l.out, l.outBuffer, l.control = nil, nil, 0
 	l.taken += int64(len(out))
 	if err := l.writeOut(out, l.writeTimeout()); err != nil {
 		l.broken = true
@@ -143,7 +143,7 @@ func (l *link) writeOut(out []byte, timeout time.Duration) error {
 	_, err := l.nc.Write(out)
 	l.writeUntil.Store(0)
 	if err != nil {
-		l.sever()
+		l.closeSocket()
 	}
 	return err
 }
@@ -160,19 +160,19 @@ func (l *link) wakeBlocked() {
 // held.
 func (l *link) nextBlocked() *stream {
 	for _, st := range l.blocked {
-		if st.heading || st.room() > 0 {
+		if st.sendingHeaders || st.sendQuota() > 0 {
 			return st
 		}
 	}
 	return nil
 }
 
-// giveBack returns n bytes to the connection's flow-control window.
+// returnConnWindow returns n bytes to the connection's flow-control window.
 // WINDOW_UPDATE is queued once enough of them have come together. mu is held.
-func (l *link) giveBack(n int64) {
+func (l *link) returnConnWindow(n int64) {
 	l.credit += n
 	if l.credit >= l.window/2 && l.err == nil {
-		l.put(appendWindowUpdate(l.room(), 0, l.credit))
+		l.setOutput(appendWindowUpdate(l.output(), 0, l.credit))
 		l.recvWindow += l.credit
 		l.credit = 0
 	}

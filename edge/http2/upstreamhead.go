@@ -7,10 +7,10 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// interimMost is how many bytes of interim responses may wait for a client that
+// maxInterimBytes is how many bytes of interim responses may wait for a client that
 // reads slowly. More are dropped: no client depends on them, and HTTP/2 cannot
 // make the endpoint wait.
-const interimMost = 64 << 10
+const maxInterimBytes = 64 << 10
 
 // interim is an interim response that was received.
 type interim struct {
@@ -19,13 +19,13 @@ type interim struct {
 	size   int
 }
 
-// takeHead takes a response's header section. mu is held.
-func (call *upstreamRequest) takeHead(b *block, end bool) codec.Reason {
+// parseHead takes a response's header section. mu is held.
+func (ur *upstreamRequest) parseHead(b *headerBlock, end bool) codec.Reason {
 	switch {
 	case b.malformed != codec.ReasonNone:
 		return b.malformed
-	case b.tooMuch != codec.ReasonNone:
-		return b.tooMuch
+	case b.overLimit != codec.ReasonNone:
+		return b.overLimit
 	case b.seen != sawStatus || len(b.status) != 3:
 		return codec.ReasonPseudo
 	}
@@ -37,43 +37,43 @@ func (call *upstreamRequest) takeHead(b *block, end bool) codec.Reason {
 		switch {
 		case end:
 			return codec.ReasonTrailer
-		case !call.interimBudget.Spend(b.size, call.l.eng.Now()):
+		case !ur.interimBudget.Spend(b.size, ur.l.eng.Now()):
 			return codec.ReasonHeaderFlood
 		case status == 100:
-			call.continued = true
-		case call.interimSize+b.size <= interimMost:
-			call.interims = append(call.interims, interim{status, b.fields, b.size})
-			call.interimSize += b.size
+			ur.continued = true
+		case ur.interimSize+b.size <= maxInterimBytes:
+			ur.interims = append(ur.interims, interim{status, b.fields, b.size})
+			ur.interimSize += b.size
 			b.fields = exchange.Fields{}
 		}
 		return codec.ReasonNone
 	}
-	call.status, call.announced = status, b.Length
+	ur.status, ur.announced = status, b.Length
 	switch {
-	case exchange.Bodyless(call.method, status):
-		call.left = 0
+	case exchange.Bodyless(ur.method, status):
+		ur.left = 0
 	case end && b.Length > 0:
 		return codec.ReasonContentLength
 	case b.Trailer != "":
 		// HTTP/1 sends trailers only behind a body whose length it does not
 		// say.
-		call.left, call.announced = b.Length, -1
+		ur.left, ur.announced = b.Length, -1
 	default:
-		call.left = b.Length
+		ur.left = b.Length
 	}
-	call.header, b.fields = b.fields, call.header
-	call.headed = true
+	ur.header, b.fields = b.fields, ur.header
+	ur.gotHeaders = true
 	if end {
-		call.left = -1
-		call.endReceived()
+		ur.left = -1
+		ur.endReceived()
 	}
 	return codec.ReasonNone
 }
 
-// takeTrailer takes the header section that ends a message. mu is held.
-func (st *stream) takeTrailer(b *block, end bool) codec.Reason {
+// parseTrailer takes the header section that ends a message. mu is held.
+func (st *stream) parseTrailer(b *headerBlock, end bool) codec.Reason {
 	switch {
-	case !end || b.seen != 0 || b.malformed != codec.ReasonNone || b.tooMuch != codec.ReasonNone:
+	case !end || b.seen != 0 || b.malformed != codec.ReasonNone || b.overLimit != codec.ReasonNone:
 		return codec.ReasonTrailer
 	case st.left > 0:
 		return codec.ReasonContentLength

@@ -17,79 +17,79 @@ var (
 )
 
 // Next implements [exchange.Body].
-func (call *upstreamRequest) Next() ([]byte, error) {
-	if call.finished {
-		if call.peerEnded || call.whole() {
+func (ur *upstreamRequest) Next() ([]byte, error) {
+	if ur.finished {
+		if ur.peerEnded || ur.bodyComplete() {
 			return nil, io.EOF
 		}
 		return nil, &exchange.Error{Phase: exchange.PhaseReceive, Fault: exchange.FaultGateway, Wrote: true, Err: exchange.ErrClosed}
 	}
-	late := codec.Expired(call.deadline, call.t.eng.Now())
-	piece, err := call.pull(call.x.Timeouts.Idle, call.deadline)
+	late := codec.Expired(ur.deadline, ur.t.eng.Now())
+	piece, err := ur.pull(ur.x.Timeouts.Idle, ur.deadline)
 	if err == nil {
 		return piece, nil
 	}
 	if errors.Is(err, io.EOF) {
-		call.finish()
+		ur.finish()
 		return nil, err
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("response body: %w", err)
 	}
-	failure := call.failed(exchange.PhaseReceive, err)
+	failure := ur.classify(exchange.PhaseReceive, err)
 	failure.Wrote = true
 	if late && failure.Timeout {
 		// The client took its time for what came before: this wait says nothing
 		// about the endpoint.
 		failure.Fault = exchange.FaultGateway
 	}
-	call.finish()
+	ur.finish()
 	return nil, failure
 }
 
-// whole reports whether all announced bytes of the response have come. If its
+// bodyComplete reports whether all announced bytes of the response have come. If its
 // stream then ends in any other way than with END_STREAM, or not in time, the
 // response is still whole. The head must have come, and mu is held unless the call
 // is finished.
-func (call *upstreamRequest) whole() bool {
-	return exchange.Bodyless(call.method, call.status) || call.announced >= 0 && call.left == 0
+func (ur *upstreamRequest) bodyComplete() bool {
+	return exchange.Bodyless(ur.method, ur.status) || ur.announced >= 0 && ur.left == 0
 }
 
 // Waits implements [exchange.Waiter].
-func (call *upstreamRequest) Waits() bool { return !call.finished && !call.drained && call.waits() }
+func (ur *upstreamRequest) Waits() bool { return !ur.finished && !ur.drained && ur.waits() }
 
 // Buffered implements [exchange.Body].
-func (call *upstreamRequest) Buffered() ([]byte, bool) {
-	if call.finished {
+func (ur *upstreamRequest) Buffered() ([]byte, bool) {
+	if ur.finished {
 		return nil, false
 	}
-	return call.buffered()
+	return ur.buffered()
 }
 
 // Trailer implements [exchange.Body].
-func (call *upstreamRequest) Trailer() *exchange.Fields {
-	if !call.finished {
-		call.l.mu.Lock()
-		defer call.l.unlock()
+func (ur *upstreamRequest) Trailer() *exchange.Fields {
+	if !ur.finished {
+		ur.l.mu.Lock()
+		defer ur.l.unlock()
 	}
-	if !call.peerEnded || call.trailer.Len() == 0 {
+	if !ur.peerEnded || ur.trailer.Len() == 0 {
 		return nil
 	}
-	return &call.trailer
+	return &ur.trailer
 }
 
 // Close implements [exchange.Body].
-func (call *upstreamRequest) Close() error {
-	call.finish()
+func (ur *upstreamRequest) Close() error {
+	ur.finish()
 	return nil
 }
 
 // SetDeadline implements [exchange.DeadlineSetter].
-func (call *upstreamRequest) SetDeadline(t time.Time) {
-	if call.finished {
+func (ur *upstreamRequest) SetDeadline(t time.Time) {
+	if ur.finished {
 		return
 	}
-	call.l.mu.Lock()
-	defer call.l.unlock()
-	call.deadline = call.t.eng.At(t)
+	ur.l.mu.Lock()
+	defer ur.l.unlock()
+	ur.deadline = ur.t.eng.At(t)
 }

@@ -39,7 +39,7 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 	if i == needMore || reason != codec.ReasonNone {
 		return needMore, proto, reason
 	}
-	if reason = h.framing(proto); reason != codec.ReasonNone {
+	if reason = h.checkFraming(proto); reason != codec.ReasonNone {
 		return needMore, proto, reason
 	}
 	h.dropNamed(&resp.Header)
