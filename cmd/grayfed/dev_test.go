@@ -283,7 +283,7 @@ func TestDevEdgeDies(t *testing.T) {
 	r := startRegister(t, "ends", "127.0.0.1:"+port, "--edges", d.admin[0]+","+d.admin[1], "--port", port, "--ttl", "9s")
 	r.says("instance is registered")
 	d.kill("edge -c", "az1")
-	r.says("they go to another")
+	r.says("switching to another edge")
 	var list struct {
 		Instances []struct{ ID, Zone, Owner string } `json:"instances"`
 	}

@@ -73,7 +73,7 @@ func (s *site) restartAll(address string) {
 	if lost := clients.end(); len(lost) > 0 {
 		s.T.Errorf("%d of %d requests were lost:\n%s", len(lost), clients.sent.Load(), strings.Join(lost[:min(len(lost), 50)], "\n"))
 	}
-	if log, err := os.ReadFile(s.Instances.Name()); err != nil || strings.Contains(string(log), "registered anew") {
+	if log, err := os.ReadFile(s.Instances.Name()); err != nil || strings.Contains(string(log), "registering it again") {
 		s.T.Errorf("an instance was forgotten: %v", err)
 	}
 }

@@ -21,10 +21,9 @@ func ReadAuthorities(file string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-// trusting returns the settings for connections to an edge on a host that is verified with
-// the authorities in a file. Each connection reads the file, so that a program outlives
-// the authority that it was started with.
-func trusting(file, host string) (*tls.Config, error) {
+// verifyingConfig returns a TLS configuration that verifies host with the CAs in a file. Each
+// connection reads the file, so the CAs can be replaced without a restart.
+func verifyingConfig(file, host string) (*tls.Config, error) {
 	roots, err := ReadAuthorities(file)
 	if err != nil {
 		return nil, err
@@ -33,7 +32,7 @@ func trusting(file, host string) (*tls.Config, error) {
 	last.Store(roots)
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// crypto/tls would verify with the authorities of now for good.
+		// RootCAs cannot be reloaded, so VerifyConnection does the verification.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if next, err := ReadAuthorities(file); err == nil { // else it is being replaced

@@ -12,7 +12,6 @@ import (
 	"mime"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"os"
 	"strconv"
@@ -22,28 +21,23 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// maxAnswer bounds an answer: the instances of the largest service an edge is
-// built for, several times over.
-const maxAnswer = 256 << 20
+// maxResponse limits a response, in bytes: several times the largest supported list of instances.
+const maxResponse = 256 << 20
 
-// ClientOptions say which edge a [Client] speaks to, and how.
+// ClientOptions configure a [Client].
 type ClientOptions struct {
-	// URL is that of the edge's admin listener: "http://127.0.0.1:9081".
+	// URL is the address of the edge's admin listener, such as "http://127.0.0.1:9081".
 	URL string
-	// Token is the bearer token; empty: none. Off loopback it goes over https
-	// only.
+	// Token is the bearer token, if any. Off loopback it requires https.
 	Token string
-	// TokenFile is a file with the token, in place of Token. It is read for each call,
-	// so the token can be replaced.
+	// TokenFile replaces Token. It is read for each call, so the token can be rotated.
 	TokenFile string
-	// CAFile is a PEM file with the authorities of the edges' certificates; empty: the
-	// system's. It is read for each connection, so it can be replaced.
+	// CAFile has the CAs of edges as PEM, and is read for each connection. Defaults to the
+	// system's CAs.
 	CAFile string
-	// Timeout bounds one call, answer included, and the wait for the first
-	// byte of the events; 10 s when 0.
+	// Timeout limits a whole call, or the wait for the start of an event stream. Defaults to 10 s.
 	Timeout time.Duration
-	// WriteTimeout bounds a call that changes an instance, for which an edge waits for
-	// etcd; Timeout when 0.
+	// WriteTimeout limits calls that change an instance, which wait for etcd. Defaults to Timeout.
 	WriteTimeout time.Duration
 }
 
@@ -53,18 +47,13 @@ func (o *ClientOptions) validate() (*url.URL, error) {
 		u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
 		return nil, fmt.Errorf("edge URL: found %s, allowed http://host:port or https://host:port", federation.Quote(o.URL))
 	}
-	if (o.Token != "" || o.TokenFile != "") && u.Scheme == "http" && !loopback(u.Hostname()) {
-		return nil, fmt.Errorf("edge URL %s: a token goes over https only, or anybody on the way can read it", o.URL)
+	if (o.Token != "" || o.TokenFile != "") && u.Scheme == "http" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
+		return nil, fmt.Errorf("edge URL %s: tokens are sent over https only, except to loopback addresses", o.URL)
 	}
 	if o.Timeout < 0 || o.WriteTimeout < 0 {
 		return nil, fmt.Errorf("timeouts are %s and %s, allowed from 0", o.Timeout, o.WriteTimeout)
 	}
 	return &url.URL{Scheme: u.Scheme, Host: u.Host}, nil
-}
-
-func loopback(host string) bool {
-	addr, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && addr.Unmap().IsLoopback()
 }
 
 // ReadToken returns the token that a file holds.
@@ -80,20 +69,14 @@ func ReadToken(file string) (string, error) {
 	return token, nil
 }
 
-// Client calls the API of one edge. It is safe for concurrent use, follows no
-// redirect and tries nothing twice.
+// Client calls the API of one edge. It is safe for concurrent use, and neither follows redirects
+// nor retries.
 //
-// An edge's refusal is a [*Problem], also within a chain of errors; an edge
-// that cannot be reached, or that does not answer in time, is an
-// [*UnreachableError]: another edge may be asked. The caller's own ending ctx
-// is ctx's error.
+// If the edge responds with an error, the returned error wraps a [*Problem]. If the edge cannot be
+// reached or times out, it is an [*UnreachableError]. If ctx ends, it wraps ctx's error.
 type Client struct {
-	base      string
-	token     string
-	tokenFile string
-	timeout   time.Duration
-	writes    time.Duration // the timeout of calls that change an instance
-	http      *http.Client
+	opts ClientOptions // with defaults
+	http *http.Client
 }
 
 // NewClient checks the options; it does not connect.
@@ -109,20 +92,14 @@ func NewClient(o ClientOptions) (*Client, error) {
 	}
 	var trust *tls.Config
 	if o.CAFile != "" {
-		if trust, err = trusting(o.CAFile, base.Hostname()); err != nil {
+		if trust, err = verifyingConfig(o.CAFile, base.Hostname()); err != nil {
 			return nil, fmt.Errorf("read the CA: %w", err)
 		}
 	}
-	if o.Timeout == 0 {
-		o.Timeout = 10 * time.Second
-	}
+	o.URL, o.Timeout = base.String(), cmp.Or(o.Timeout, 10*time.Second)
 	o.WriteTimeout = cmp.Or(o.WriteTimeout, o.Timeout)
 	return &Client{
-		base:      base.String(),
-		token:     o.Token,
-		tokenFile: o.TokenFile,
-		timeout:   o.Timeout,
-		writes:    o.WriteTimeout,
+		opts: o,
 		http: &http.Client{
 			Transport: &http.Transport{
 				Proxy:                 http.ProxyFromEnvironment,
@@ -138,20 +115,19 @@ func NewClient(o ClientOptions) (*Client, error) {
 	}, nil
 }
 
-// URL is that of the edge.
-func (c *Client) URL() string { return c.base }
+// URL returns the URL of the edge.
+func (c *Client) URL() string { return c.opts.URL }
 
 // Close closes idle connections. The client can still be used.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// WriteOptions go with a write.
+// WriteOptions are the preconditions of a write.
 type WriteOptions struct {
-	// IfMatch is the revision that the instance must have, else the answer is
-	// a [Problem] with status 412; 0: any.
+	// IfMatch, unless 0, is the revision that the instance must have. A mismatch gets status 412.
 	IfMatch int64
 }
 
-// Federation asks what the edge knows of the whole.
+// Federation returns the edge's view of the federation.
 func (c *Client) Federation(ctx context.Context) (*Federation, error) {
 	return get[Federation](ctx, c, "/v1/federation")
 }
@@ -161,7 +137,7 @@ func (c *Client) Services(ctx context.Context) (*Services, error) {
 	return get[Services](ctx, c, "/v1/services")
 }
 
-// Instances lists the instances of a service; none when nobody knows it.
+// Instances lists the instances of a service. The list of an unknown service is empty.
 func (c *Client) Instances(ctx context.Context, service string) (*Instances, error) {
 	return get[Instances](ctx, c, "/v1/services/"+url.PathEscape(service)+"/instances")
 }
@@ -171,8 +147,8 @@ func (c *Client) Instance(ctx context.Context, key federation.Key) (*Instance, e
 	return get[Instance](ctx, c, instancePath(key))
 }
 
-// Register registers an instance, or says anew what it is, and returns what was
-// stored. Status 409 with [ProblemOwned]: the id is live at another edge.
+// Register creates or replaces an instance and returns it as stored. The error is [ProblemOwned]
+// if another edge owns a live instance with this id.
 func (c *Client) Register(ctx context.Context, key federation.Key, r Registration, o WriteOptions) (*Instance, error) {
 	return call[Instance](ctx, c, http.MethodPut, instancePath(key), r, o)
 }
@@ -180,24 +156,14 @@ func (c *Client) Register(ctx context.Context, key federation.Key, r Registratio
 // Deregister removes an instance. Status 404: it is not there. When etcd does not answer,
 // the edge queues the removal: the instance stays registered until then.
 func (c *Client) Deregister(ctx context.Context, key federation.Key, o WriteOptions) (queued bool, err error) {
-	data, err := c.do(ctx, http.MethodDelete, instancePath(key), nil, o)
-	if err != nil || len(data) == 0 {
-		return false, err
-	}
-	answer, err := decode[Deregistration](c, http.MethodDelete, instancePath(key), data)
-	return err == nil && answer.Queued, err
+	answer, err := call[Deregistration](ctx, c, http.MethodDelete, instancePath(key), nil, o)
+	return answer != nil && answer.Queued, err
 }
 
-// Heartbeat is an instance's sign of life; any edge takes it. It returns what the edge
-// thinks of the instance, nil if it does not see it yet. Status 404: it is not registered
-// (any more) and shall register again.
+// Heartbeat renews an instance's TTL, at any edge. It returns the edge's view of the instance, or
+// nil if the edge does not see it yet. After status 404 the instance must register again.
 func (c *Client) Heartbeat(ctx context.Context, key federation.Key) (*Instance, error) {
-	path := instancePath(key) + "/heartbeat"
-	data, err := c.do(ctx, http.MethodPost, path, nil, WriteOptions{})
-	if err != nil || len(data) == 0 {
-		return nil, err
-	}
-	return decode[Instance](c, http.MethodPost, path, data)
+	return call[Instance](ctx, c, http.MethodPost, instancePath(key)+"/heartbeat", nil, WriteOptions{})
 }
 
 // Update drains an instance, changes its weight or reports its failure, and returns what
@@ -216,7 +182,7 @@ func (c *Client) Release(ctx context.Context, name string) (*Release, error) {
 	return get[Release](ctx, c, "/v1/releases/"+url.PathEscape(name))
 }
 
-// Routes lists the routes in force.
+// Routes lists the active routes.
 func (c *Client) Routes(ctx context.Context) (*Routes, error) {
 	return get[Routes](ctx, c, "/v1/routes")
 }
@@ -227,13 +193,12 @@ func (c *Client) Config(ctx context.Context, key string) (*Config, error) {
 	return get[Config](ctx, c, "/v1/config?key="+url.QueryEscape(key))
 }
 
-// Explain asks what would become of a request.
+// Explain returns how the edge would route a request.
 func (c *Client) Explain(ctx context.Context, r ExplainRequest) (*Explanation, error) {
 	return call[Explanation](ctx, c, http.MethodPost, "/v1/explain", r, WriteOptions{})
 }
 
-// Ready is nil when the edge serves on a full view of the federation, else a
-// [*Problem] with the reason or an [*UnreachableError].
+// Ready returns nil if the edge is ready, else an error with the reason.
 func (c *Client) Ready(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodGet, "/readyz", nil, WriteOptions{})
 	return err
@@ -252,24 +217,23 @@ func call[T any](ctx context.Context, c *Client, method, path string, body any, 
 	if err != nil {
 		return nil, err
 	}
-	return decode[T](c, method, path, data)
-}
-
-func decode[T any](c *Client, method, path string, data []byte) (*T, error) {
+	if len(data) == 0 && method != http.MethodGet && body == nil {
+		return nil, nil // only heartbeats and deletions may be answered without content
+	}
 	answer := new(T)
 	if err := json.Unmarshal(data, answer); err != nil {
-		return nil, fmt.Errorf("%s %s%s: the answer is not what an edge says: %w", method, c.base, path, err)
+		return nil, fmt.Errorf("%s %s%s: invalid response: %w", method, c.opts.URL, path, err)
 	}
 	return answer, nil
 }
 
-// do returns the body of an answer that is a success.
+// do sends a request and returns the body of a successful response.
 func (c *Client) do(ctx context.Context, method, path string, body any, o WriteOptions) ([]byte, error) {
 	var content io.Reader
 	if body != nil {
 		data, err := json.Marshal(body)
 		if err != nil {
-			return nil, fmt.Errorf("%s %s%s: encode the body: %w", method, c.base, path, err)
+			return nil, fmt.Errorf("%s %s%s: encode the body: %w", method, c.opts.URL, path, err)
 		}
 		content = bytes.NewReader(data)
 	}
@@ -289,13 +253,13 @@ func (c *Client) do(ctx context.Context, method, path string, body any, o WriteO
 	if err != nil {
 		return nil, c.failed(ctx, request, err)
 	}
-	defer func() { _ = response.Body.Close() }() // read as far as wanted
-	data, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
+	defer func() { _ = response.Body.Close() }() // nothing depends on it
+	data, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	switch {
 	case err != nil:
 		return nil, c.failed(ctx, request, err)
-	case len(data) > maxAnswer:
-		return nil, fmt.Errorf("%s %s: the answer is longer than %d MiB", method, request.URL, maxAnswer>>20)
+	case len(data) > maxResponse:
+		return nil, fmt.Errorf("%s %s: the response is longer than %d MiB", method, request.URL, maxResponse>>20)
 	case response.StatusCode >= 300:
 		return nil, fmt.Errorf("%s %s: %w", method, request.URL, readProblem(response, data))
 	}
@@ -303,14 +267,14 @@ func (c *Client) do(ctx context.Context, method, path string, body any, o WriteO
 }
 
 func (c *Client) request(ctx context.Context, method, path string, body io.Reader) (*http.Request, error) {
-	request, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
+	request, err := http.NewRequestWithContext(ctx, method, c.opts.URL+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("%s %s%s: %w", method, c.base, path, err)
+		return nil, fmt.Errorf("%s %s%s: %w", method, c.opts.URL, path, err)
 	}
 	request.Header.Set("Accept", ContentTypeJSON)
-	token := c.token
-	if c.tokenFile != "" {
-		if next, err := ReadToken(c.tokenFile); err == nil { // else it is being replaced
+	token := c.opts.Token
+	if c.opts.TokenFile != "" {
+		if next, err := ReadToken(c.opts.TokenFile); err == nil { // else it is being replaced
 			token = next
 		}
 	}
@@ -320,7 +284,7 @@ func (c *Client) request(ctx context.Context, method, path string, body io.Reade
 	return request, nil
 }
 
-// failed tells the caller's own end from that of the connection.
+// failed returns ctx's error if ctx has ended, else an [*UnreachableError].
 func (c *Client) failed(ctx context.Context, request *http.Request, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s %s: %w", request.Method, request.URL, ctx.Err())
@@ -328,18 +292,18 @@ func (c *Client) failed(ctx context.Context, request *http.Request, err error) e
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // its text would name the URL again
 	}
-	return &UnreachableError{URL: c.base, Timeout: c.timeoutOf(request.Method), Err: err}
+	return &UnreachableError{URL: c.opts.URL, Timeout: c.timeoutOf(request.Method), Err: err}
 }
 
 func (c *Client) timeoutOf(method string) time.Duration {
 	switch method {
 	case http.MethodPut, http.MethodPatch, http.MethodDelete:
-		return c.writes
+		return c.opts.WriteTimeout
 	}
-	return c.timeout
+	return c.opts.Timeout
 }
 
-// readProblem makes an error of an answer that is none of an edge's, too.
+// readProblem returns the problem document of a response, or creates one if it has none.
 func readProblem(response *http.Response, data []byte) *Problem {
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	p := new(Problem)
@@ -351,6 +315,6 @@ func readProblem(response *http.Response, data []byte) *Problem {
 		Type:   ProblemBlank,
 		Title:  http.StatusText(response.StatusCode),
 		Status: response.StatusCode,
-		Detail: "not a grayfed edge's answer; is this the URL of an admin listener? It said " + federation.Quote(text),
+		Detail: "the response is not from grayfed's API; is this the URL of an admin listener? Its body begins with " + federation.Quote(text),
 	}
 }

@@ -336,7 +336,7 @@ func TestEventsStopWhenTheReaderHasEnough(t *testing.T) {
 	for _, err := range c.Events(t.Context(), "") {
 		seen, last = seen+1, err
 	}
-	if unreachable, ok := errors.AsType[*UnreachableError](last); seen != 11 || !ok || !strings.Contains(unreachable.Error(), "broke off") {
+	if unreachable, ok := errors.AsType[*UnreachableError](last); seen != 11 || !ok || !strings.Contains(unreachable.Error(), "stream interrupted") {
 		t.Errorf("a stream that ends: %d, %v", seen, last)
 	}
 }

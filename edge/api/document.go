@@ -2,19 +2,18 @@ package api
 
 import "github.com/grayfed/grayfed/federation"
 
-// Releases is the answer of GET /v1/releases.
+// Releases is the response to GET /v1/releases.
 type Releases struct {
 	Revision int64     `json:"revision"`
 	Releases []Release `json:"releases"` // by name
 }
 
-// Release is a tag, what it selects, and how it falls back: the answer of GET
-// /v1/releases/{name}.
+// Release is the response to GET /v1/releases/{name}. Its name is the release tag.
 type Release struct {
 	Name     string              `json:"name"`
 	Fallback federation.Fallback `json:"fallback"` // strict or permissive
 	Paused   bool                `json:"paused"`
-	// Services are those it covers, by name.
+	// Services has the release's instances by service name.
 	Services map[string]Canaries `json:"services"`
 }
 
@@ -23,18 +22,17 @@ type Canaries struct {
 	federation.Selector
 	Instances int `json:"instances"`
 	Usable    int `json:"usable"`
-	// Zones counts the usable ones; a zone with instances and none usable is
-	// there with 0.
+	// Zones counts the usable instances in each zone that has any instance.
 	Zones map[string]int `json:"zones"`
 }
 
-// Routes is the answer of GET /v1/routes.
+// Routes is the response to GET /v1/routes.
 type Routes struct {
 	Config string  `json:"config"` // hash of the documents
 	Routes []Route `json:"routes"` // by id
 }
 
-// Route is one route as it is in force.
+// Route is an active route.
 type Route struct {
 	ID       string   `json:"id"`
 	Host     string   `json:"host,omitempty"`
@@ -43,13 +41,13 @@ type Route struct {
 	Headers  []Match  `json:"headers,omitempty"`
 	Query    []Match  `json:"query,omitempty"`
 	Priority int      `json:"priority"`
-	// Upstream is what the document names; Service is what answers.
+	// Upstream is the value in the document. Service is the service that it resolves to.
 	Upstream string `json:"upstream"`
 	Service  string `json:"service"`
 	Tags     string `json:"tags"` // whose release tags count: any or trusted
 	Explain  bool   `json:"explain"`
 
-	// What is changed on the way; absent: nothing.
+	// Changes to requests and responses, if any.
 	Rewrite         *Rewrite       `json:"rewrite,omitempty"`
 	RequestHeaders  *HeaderChanges `json:"request_headers,omitempty"`
 	ResponseHeaders *HeaderChanges `json:"response_headers,omitempty"`
@@ -61,21 +59,20 @@ type Route struct {
 	Line      int        `json:"line,omitempty"`
 }
 
-// Rewrite is how the upstream's path and host come about; at most one of
-// strip_prefix, replace_prefix and regex.
+// Rewrite changes a request's path and host. At most one of the first three fields is set.
 type Rewrite struct {
 	StripPrefix   string       `json:"strip_prefix,omitempty"`
 	ReplacePrefix *Replacement `json:"replace_prefix,omitempty"`
 	Regex         *Replacement `json:"regex,omitempty"`
 	// Host is keep, upstream, or a fixed name.
 	Host string `json:"host"`
-	// SamplePath is one that the route matches, SampleUpstreamPath what
-	// becomes of it; absent when paths go on as they are.
+	// SamplePath is a path that the route matches, and SampleUpstreamPath its rewritten form. Both
+	// are absent if paths are not rewritten.
 	SamplePath         string `json:"sample_path,omitempty"`
 	SampleUpstreamPath string `json:"sample_upstream_path,omitempty"`
 }
 
-// Replacement is what is replaced by what.
+// Replacement replaces From with To.
 type Replacement struct {
 	From string `json:"from"`
 	To   string `json:"to"`
@@ -104,7 +101,7 @@ type RateLimit struct {
 	Burst int `json:"burst"`
 }
 
-// Timeouts bound the requests of a route; "0s": no bound of its own.
+// Timeouts are a route's time limits. "0s" means that a limit is not set.
 type Timeouts struct {
 	Connect        federation.Duration `json:"connect"`
 	TLS            federation.Duration `json:"tls"`

@@ -9,8 +9,8 @@ import (
 // EventType says what an [Event] is about.
 type EventType string
 
-// The types. Those of instances are seen by every edge in etcd's order, but
-// for the last five, which only the edge concerned tells.
+// The event types. Every edge reports changes of instances in etcd's order. The last five types
+// about instances are reported only by the edge concerned.
 const (
 	EventInstanceRegistered     EventType = "instance.registered"
 	EventInstanceUpdated        EventType = "instance.updated"
@@ -27,19 +27,19 @@ const (
 	EventInstanceReplayRejected EventType = "instance.replay-rejected"
 	EventInstanceReplayExpired  EventType = "instance.replay-expired"
 
-	// EventInstanceEjected and EventInstanceReadmitted: this edge's own evidence
-	// against an instance, and its end; Detail has the reason, and how long it lasted.
+	// EventInstanceEjected and EventInstanceReadmitted: this edge found an instance unhealthy, or
+	// usable again. Detail has the reason, or the duration.
 	EventInstanceEjected    EventType = "instance.ejected"
 	EventInstanceReadmitted EventType = "instance.readmitted"
 
-	// EventEdge: gossip changed its mind about an edge; Status has the news.
+	// EventEdge: gossip reports a new Status of an edge.
 	EventEdge EventType = "edge.status"
 	// EventZoneDemoted: all edges of Zone are dead and an endpoint there failed,
 	// so that requests go elsewhere; EventZoneRestored ends it.
 	EventZoneDemoted  EventType = "zone.demoted"
 	EventZoneRestored EventType = "zone.restored"
-	// EventFailover: this edge has decided anew on its own entry in DNS; Status
-	// is in_service or out_of_service, Detail has weight and reason.
+	// EventFailover: this edge's DNS entry has changed. Status is in_service or out_of_service,
+	// and Detail has the weight and the reason.
 	EventFailover EventType = "failover.changed"
 	// EventDocumentsApplied and EventDocumentsRejected: a change of the
 	// configuration; Detail has the hash or what is wrong.
@@ -50,12 +50,12 @@ const (
 	EventSettingsRejected EventType = "settings.rejected"
 	EventSettingsApplied  EventType = "settings.applied"
 
-	// EventMissed: the reader was too slow or came back too late, and events
-	// before the next one are lost to it: read the state again.
+	// EventMissed: the subscriber was too slow or reconnected too late, and has missed events. It
+	// should read the current state again.
 	EventMissed EventType = "missed"
 )
 
-// Events is the answer of GET /v1/events to a request that accepts JSON: the latest events,
+// Events is the response to GET /v1/events to a request that accepts JSON: the latest events,
 // the oldest first.
 type Events struct {
 	Events []Event `json:"events"`
@@ -63,27 +63,26 @@ type Events struct {
 
 // Event is one event of GET /v1/events.
 type Event struct {
-	// ID goes back in Last-Event-ID to go on after this event. It means
-	// something to the edge that wrote it until that restarts.
+	// ID resumes the stream after this event when it is sent as Last-Event-ID. It is valid at the
+	// same edge, until that restarts.
 	ID   string    `json:"id"`
 	Type EventType `json:"type"`
 	Time time.Time `json:"time"` // when the edge saw it
 
 	Service  string `json:"service,omitempty"`
 	Instance string `json:"instance,omitempty"`
-	// Edge is the edge that it is about; Status what gossip says of it, or
-	// what it has decided. Zone is the zone that it is about.
+	// Edge and Zone are the event's subject. Status is the new status of the edge or its entry.
 	Edge   string `json:"edge,omitempty"`
 	Zone   string `json:"zone,omitempty"`
 	Status string `json:"status,omitempty"`
-	// Owner owns the instance after it, PreviousOwner before, when that differs.
+	// Owner is the edge that owns the instance now. PreviousOwner is set if that has changed.
 	Owner         string `json:"owner,omitempty"`
 	PreviousOwner string `json:"previous_owner,omitempty"`
-	// Revision is etcd's of the write that stands.
+	// Revision is the etcd revision of the write that took effect.
 	Revision int64 `json:"revision,omitempty"`
-	// Stamp is that of the write told of, SupersededBy that of the write that won over it.
+	// Stamp identifies the reported write, and SupersededBy the write that won over it.
 	Stamp        *federation.Stamp `json:"stamp,omitempty"`
 	SupersededBy *federation.Stamp `json:"superseded_by,omitempty"`
-	// Detail is more for people.
+	// Detail is a human-readable description.
 	Detail string `json:"detail,omitempty"`
 }

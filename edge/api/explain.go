@@ -1,45 +1,43 @@
 package api
 
-// ExplainRequest is the body of POST /v1/explain: a request that is decided on
-// as if it had come, and sent nowhere.
+// ExplainRequest is the body of POST /v1/explain: a request that is routed, but not sent.
 type ExplainRequest struct {
 	Method string `json:"method,omitempty"` // GET when empty
 	Host   string `json:"host,omitempty"`
 	// Path begins with "/" and has no query; required.
 	Path  string `json:"path"`
 	Query string `json:"query,omitempty"` // without "?"
-	// Headers are the request's, one value a name.
+	// Headers are the request's headers, with one value per name.
 	Headers map[string]string `json:"headers,omitempty"`
-	// Tag is the value of x-release-tag; not together with that header.
+	// Tag is the value of x-release-tag. It excludes that header in Headers.
 	Tag string `json:"release_tag,omitempty"`
-	// ClientIP is whom it comes from: decides `tags: trusted`; empty: an
-	// untrusted client.
+	// ClientIP is the client's address, for routes that accept release tags only from trusted
+	// clients. Without it the client is untrusted.
 	ClientIP string `json:"client_ip,omitempty"`
 }
 
 // The outcomes of an explained request.
 const (
 	OutcomeRouted           = "routed"
-	OutcomeQueued           = "queued"             // it waits until an instance has room
+	OutcomeQueued           = "queued"             // it waits for a free slot at an instance
 	OutcomeNoRoute          = "no-route"           // 404
 	OutcomeMethodNotAllowed = "method-not-allowed" // 405
 	OutcomeBadRequest       = "bad-request"        // 400
 	OutcomeUnavailable      = "unavailable"        // 503: no usable rung
 )
 
-// Explanation is what would become of a request, and why.
+// Explanation describes how a request would be routed, and why.
 type Explanation struct {
 	Outcome string `json:"outcome"`
-	// Status is what the edge itself would answer; 0 when an instance would.
+	// Status is the status of the edge's local reply, or 0 if an instance would respond.
 	Status int `json:"status,omitempty"`
-	// Detail says more of an outcome other than routed.
+	// Detail explains an outcome other than routed.
 	Detail  string `json:"detail,omitempty"`
 	Route   string `json:"route,omitempty"`
 	Service string `json:"service,omitempty"`
 	Release string `json:"release,omitempty"`
-	// Path is the request's in its normal form, as routes match it.
-	// UpstreamPath and UpstreamHost are what the instance would see, rewritten
-	// where the route says so. All are empty where none would see it.
+	// Path is the normalized path that routes match. UpstreamPath and UpstreamHost are sent to the
+	// instance, after rewriting. All are empty if the request would not be forwarded.
 	Path         string `json:"path,omitempty"`
 	UpstreamPath string `json:"upstream_path,omitempty"`
 	UpstreamHost string `json:"upstream_host,omitempty"`
@@ -47,25 +45,22 @@ type Explanation struct {
 	Subset string `json:"subset,omitempty"`
 	Rung   string `json:"rung,omitempty"`
 	Zone   string `json:"zone,omitempty"`
-	// Reason is why it took that lane or got nothing: untagged, in-release,
-	// not-in-release, unknown-tag, ...
+	// Reason explains the lane or its lack: untagged, in-release, not-in-release, unknown-tag, ...
 	Reason   string     `json:"reason,omitempty"`
 	Endpoint *Candidate `json:"endpoint,omitempty"`
-	// Steps are the rungs in the order in which they are tried, those
-	// skipped included.
+	// Steps are the rungs in the order in which they are tried, including skipped ones.
 	Steps []Step `json:"steps"`
-	// Next are the endpoints that further attempts would take, in order.
+	// Next are the endpoints that retries would use, in order.
 	Next []Candidate `json:"next"`
-	// NearMisses are up to three routes that nearly took the request, the nearest first.
+	// NearMisses are up to three routes that almost match, the closest first.
 	NearMisses []NearMiss `json:"near_misses,omitempty"`
 }
 
-// NearMiss is a route that nearly took a request.
+// NearMiss is a route that almost matches a request.
 type NearMiss struct {
 	Route string `json:"route"`
-	// Needs are what the request lacks for it: "host shop.example.com", "method POST",
-	// "header x-tenant: acme". Absent: the route takes the request as well, but another one
-	// comes first.
+	// Needs lists the unmet conditions, such as "method POST" or "header x-tenant: acme". It is
+	// absent if the route matches too, but another one takes precedence.
 	Needs []string `json:"needs,omitempty"`
 }
 
@@ -74,24 +69,21 @@ type Step struct {
 	Rung   string `json:"rung"`
 	Subset string `json:"subset"`
 	Zone   string `json:"zone"`
-	// SharePercent is how many of the lane's requests begin here, except those with a
-	// hash key.
+	// SharePercent is the share of the lane's requests without a hash key that begin here.
 	SharePercent float64 `json:"share_percent"`
 	// How many instances there are, and why not all are usable.
 	Registered int `json:"registered"`
 	Usable     int `json:"usable"`
 	Draining   int `json:"draining"`
 	Unhealthy  int `json:"unhealthy"`
-	Full       int `json:"full"` // at a limit, or refused by a breaker
-	// Unreachable counts those that only edges of their zone lead to, none of
-	// which lets requests in.
+	Full       int `json:"full"` // at a request limit, or with an open circuit breaker
+	// Unreachable counts instances behind their zone's edges, if none of those accepts requests.
 	Unreachable int `json:"unreachable,omitempty"`
-	// Through is the edge that requests would go through; empty: directly, or
-	// not at all.
+	// Through is the edge that requests would be forwarded through, if any.
 	Through string `json:"through,omitempty"`
 	// Demoted: all edges of the zone are dead and an instance there failed.
 	Demoted bool `json:"demoted"`
-	// Why it was selected or skipped, for people.
+	// Reason is why the step was selected or skipped, in words.
 	Reason string `json:"reason"`
 }
 
@@ -102,7 +94,7 @@ type Candidate struct {
 	Address string `json:"address"`
 	Version string `json:"version,omitempty"`
 	Rung    string `json:"rung"`
-	// Through is the edge that the request would go through, which picks among
-	// the instances of the subset in its zone itself; empty: directly.
+	// Through is the edge that the request would be forwarded through, if any. That edge makes its
+	// own choice among the subset's instances in its zone.
 	Through string `json:"through,omitempty"`
 }

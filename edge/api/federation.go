@@ -2,18 +2,17 @@ package api
 
 import "time"
 
-// Federation is the answer of GET /v1/federation: what one edge knows of the
-// whole.
+// Federation is the response to GET /v1/federation: one edge's view of the federation.
 type Federation struct {
 	// Edge is the id of the edge that answers.
 	Edge string `json:"edge"`
-	// Revision is etcd's up to which facts are folded in, Digest covers those
-	// facts: two edges with the same digest know the same instances.
+	// Revision is the last etcd revision that the edge has applied. Digest is a hash of the
+	// result: two edges with the same digest know the same instances.
 	Revision int64  `json:"revision"`
 	Digest   string `json:"digest"`
 	// Clock is the edge's Lamport time.
 	Clock uint64 `json:"clock"`
-	// Instances counts the registered, Unhealthy those judged unhealthy.
+	// Instances counts all registered instances, and Unhealthy the unhealthy ones.
 	Instances int `json:"instances"`
 	Unhealthy int `json:"unhealthy"`
 	// Edges are all known edges by id, this one included.
@@ -23,8 +22,7 @@ type Federation struct {
 	// SettingsError is why the newest edge.yaml was rejected: the edge keeps its settings,
 	// but would not start again. Absent when the file is valid.
 	SettingsError string `json:"settings_error,omitempty"`
-	// Certificates are those that the listeners for clients and for other edges
-	// show; absent when none speaks TLS.
+	// Certificates lists the TLS certificates of the data and peer listeners.
 	Certificates []Certificate `json:"certificates,omitempty"`
 }
 
@@ -34,15 +32,14 @@ type Edge struct {
 	Cluster string `json:"cluster,omitempty"`
 	Zone    string `json:"zone"`
 	Region  string `json:"region"`
-	// Status is what gossip says: alive, suspect, dead, left, or unknown
-	// (registered but never met).
+	// Status comes from gossip: alive, suspect, dead, left, or unknown (registered, never seen).
 	Status string `json:"status"`
 	// Incarnation grows with each start.
 	Incarnation uint64 `json:"incarnation"`
 	Data        string `json:"data,omitempty"`  // host:port of its data listener
 	Admin       string `json:"admin,omitempty"` // URL of its API
 	Peer        string `json:"peer,omitempty"`  // host:port of its listener for other edges
-	// What it said of itself last.
+	// The edge's last report about itself.
 	Revision int64  `json:"revision"`
 	Clock    uint64 `json:"clock"`
 	Digest   string `json:"digest"`
@@ -50,31 +47,30 @@ type Edge struct {
 	LagMS    int64  `json:"lag_ms"` // how long ago etcd confirmed its view
 }
 
-// Registry is how the edge stands to etcd.
+// Registry is the state of the edge's connection to etcd.
 type Registry struct {
 	// Synced: the edge had a full view from etcd since it started.
 	Synced bool `json:"synced"`
-	// FromCache: the view is that of an earlier run, kept on disk.
+	// FromCache: the view was loaded from the disk cache of an earlier run.
 	FromCache bool `json:"from_cache"`
 	// StaleSince is when etcd last confirmed the view; absent while fresh.
 	StaleSince time.Time `json:"stale_since,omitzero"`
 	LagMS      int64     `json:"lag_ms"`
 	// Registered: the edge holds its own lease, so it takes registrations.
 	Registered bool `json:"registered"`
-	// Owned counts the instances whose heartbeats this edge keeps.
+	// Owned counts the instances whose heartbeats this edge tracks.
 	Owned int `json:"owned"`
 	// Orphans counts the instances of all edges that no living edge owns.
 	Orphans int `json:"orphans"`
-	// Stale counts the instances of all edges that are kept although no heartbeat of them
-	// is accepted.
+	// Stale counts the instances of all edges that are kept without accepted heartbeats.
 	Stale int `json:"stale"`
 	// Queued counts the writes that wait for etcd.
 	Queued int `json:"queued"`
-	// Error is what last went wrong in following etcd; absent while all is well.
+	// Error is the last error of watching etcd. It is absent while that works.
 	Error string `json:"error,omitempty"`
 }
 
-// Documents is the configuration that the edge runs on.
+// Documents is the status of the edge's routes, services and releases.
 type Documents struct {
 	Hash string `json:"hash"`
 	// AppliedAt is when they were applied: before the edge started, if it started
@@ -83,16 +79,15 @@ type Documents struct {
 	// Error is why the newest documents were rejected; the edge keeps those of
 	// Hash. Absent when the newest ones are active.
 	Error string `json:"error,omitempty"`
-	// Warnings are legal but probably not meant.
+	// Warnings point out valid configuration that is probably a mistake.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Certificate is what a listener shows whoever connects with TLS.
+// Certificate is a TLS certificate of a listener.
 type Certificate struct {
 	Listener string    `json:"listener"`
 	File     string    `json:"file"`
-	NotAfter time.Time `json:"not_after"` // of the one in force
-	// Error is why what the file holds now was refused; the listener goes on
-	// with what it had. Absent when what was read last is in force.
+	NotAfter time.Time `json:"not_after"` // of the active certificate
+	// Error is why the file's current content was rejected. The previous certificate stays active.
 	Error string `json:"error,omitempty"`
 }

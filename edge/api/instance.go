@@ -6,11 +6,10 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Services is the answer of GET /v1/services.
+// Services is the response to GET /v1/services.
 type Services struct {
 	Revision int64 `json:"revision"`
-	// StaleSince is when etcd last confirmed what the edge knows; absent while that is
-	// fresh.
+	// StaleSince is when etcd last confirmed the edge's view. It is absent while that is fresh.
 	StaleSince time.Time `json:"stale_since,omitzero"`
 	Services   []Service `json:"services"`
 }
@@ -27,7 +26,7 @@ type Service struct {
 	Versions map[string]int `json:"versions"`
 	// Undeclared: no Service document has this name.
 	Undeclared bool `json:"undeclared,omitempty"`
-	// Baseline is the declared selector of what untagged requests get.
+	// Baseline is the declared selector of the instances for untagged requests.
 	Baseline *federation.Selector `json:"baseline,omitempty"`
 	// BaselineInstances counts the instances that it selects; nil when none is declared.
 	BaselineInstances *int `json:"baseline_instances,omitempty"`
@@ -35,7 +34,7 @@ type Service struct {
 	Releases []string `json:"releases,omitempty"`
 }
 
-// Instances is the answer of GET /v1/services/{service}/instances.
+// Instances is the response to GET /v1/services/{service}/instances.
 type Instances struct {
 	Revision   int64      `json:"revision"`
 	StaleSince time.Time  `json:"stale_since,omitzero"` // as in [Services]
@@ -43,8 +42,7 @@ type Instances struct {
 	Instances  []Instance `json:"instances"` // by id
 }
 
-// Instance is one registered instance, with what the answering edge thinks of
-// it.
+// Instance is a registered instance, with its health and load as the responding edge sees them.
 type Instance struct {
 	Service string            `json:"service"`
 	ID      string            `json:"id"`
@@ -55,8 +53,7 @@ type Instance struct {
 	Version string            `json:"version,omitempty"`
 	Tags    map[string]string `json:"tags,omitempty"`
 	Weight  int               `json:"weight"`
-	// RegisteredWeight is the weight that it registered with, while an operator has set
-	// another.
+	// RegisteredWeight is the original weight. It is set only while an operator overrides it.
 	RegisteredWeight *int   `json:"registered_weight,omitempty"`
 	Capacity         int    `json:"capacity,omitempty"`
 	Protocol         string `json:"protocol"`
@@ -68,47 +65,45 @@ type Instance struct {
 	// again.
 	Failed bool `json:"failed"`
 
-	// Stale: no heartbeat of it has been accepted for its TTL, and it is kept all the same:
-	// its heartbeats are refused, or many instances fell silent at once, or it is the last
-	// of its service that answers. Probes alone judge it until a heartbeat is accepted.
+	// Stale: the instance is kept although no heartbeat was accepted within its TTL. Either its
+	// heartbeats are rejected, many instances fell silent at once, or it is the last one of its
+	// service that answers. Only probes decide about it until a heartbeat is accepted.
 	Stale bool `json:"stale"`
-	// Owner is the edge that keeps its heartbeats.
+	// Owner is the edge that tracks its heartbeats.
 	Owner string `json:"owner"`
-	// Orphaned: the owner is gone and no edge could adopt it, since when.
+	// Orphaned: the owner is gone and no edge could adopt the instance.
 	Orphaned      bool      `json:"orphaned"`
 	OrphanedSince time.Time `json:"orphaned_since,omitzero"`
-	// Stamp is that of the last write; its origin is the edge that wrote.
+	// Stamp identifies the last write. Its origin is the edge that made it.
 	Stamp federation.Stamp `json:"stamp"`
-	// Revision is etcd's of the last write: the ETag. 0: accepted, but etcd
-	// has yet to confirm it.
+	// Revision is the etcd revision of the last write, and the ETag. It is 0 for a queued write.
 	Revision int64 `json:"revision"`
 
 	Health Health `json:"health"`
 	// Usable: a request could be sent there now.
 	Usable bool `json:"usable"`
-	// InFlight is how many requests of the answering edge it works on.
+	// InFlight counts the responding edge's requests in flight to the instance.
 	InFlight int64 `json:"in_flight"`
-	// Warnings, only in answers to PUT and PATCH, say what is likely to keep requests from
-	// it, such as a zone without edges or a service that no document declares.
+	// Warnings are reasons why the instance is likely to get no requests, such as a zone without
+	// edges or an undeclared service. Only responses to PUT and PATCH have them.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Health is the judgement on an instance.
+// Health is the health of an instance.
 type Health struct {
 	Status string `json:"status"` // unknown, healthy, recovering, unhealthy
 	// Percent is the share of its weight that it gets, 0 to 100.
 	Percent int    `json:"percent"`
 	Source  string `json:"source"` // whose evidence decided: none, own, zone, majority, instance, address
-	// Observer is an edge whose evidence decided, and Reason what it asked the instance
-	// and what came back, such as "GET /healthz: 404"; of a recovering instance, before it
-	// recovered. Both are absent for healthy instances.
+	// Observer is an edge whose evidence decided. Reason is the last failure that it saw, such as
+	// "GET /healthz: 404". Both are absent for healthy instances, but not for recovering ones.
 	Observer string `json:"observer,omitempty"`
 	Reason   string `json:"reason,omitempty"`
 	// OtherObservers are the edges that see the instance differently.
 	OtherObservers []Observation `json:"other_observers,omitempty"`
 }
 
-// Observation is what one edge says of an instance.
+// Observation is one edge's view of an instance's health.
 type Observation struct {
 	Edge   string `json:"edge"`
 	Status string `json:"status"`
@@ -132,24 +127,23 @@ type Registration struct {
 	Cluster string `json:"cluster,omitempty"`
 	// Zone is required: an instance may register at an edge of another zone.
 	Zone string `json:"zone"`
-	// Region is, when empty, that of an edge in the same zone.
+	// Region defaults to the region of an edge in the same zone.
 	Region string `json:"region,omitempty"`
 	// Address is "ip:port"; required.
 	Address string            `json:"address"`
 	Version string            `json:"version,omitempty"`
 	Tags    map[string]string `json:"tags,omitempty"`
-	// Weight is 0 to 1000; 100 when nil.
+	// Weight is 0 to 1000. Defaults to 100.
 	Weight *int `json:"weight,omitempty"`
-	// Capacity is how many requests it can work on at once; 0: not declared.
+	// Capacity is how many concurrent requests it can handle, or 0 if that is not declared.
 	Capacity int `json:"capacity,omitempty"`
-	// Protocol is http/1.1 (also when empty), h2c, h2 or https.
+	// Protocol is http/1.1 (the default), h2c, h2 or https.
 	Protocol string `json:"protocol,omitempty"`
-	// HealthPath is what is probed; empty: what the service's document says.
+	// HealthPath is the path for probes. Defaults to the one in the Service document.
 	HealthPath string `json:"health_path,omitempty"`
-	// TTL is how long it lives without a heartbeat, 1 s to 24 h; nil:
-	// [DefaultTTL]; 0: it sends none and is judged by probes alone.
+	// TTL is how long it stays registered without a heartbeat, 1 s to 24 h. Defaults to
+	// [DefaultTTL]. With 0 it sends no heartbeats, and only probes check it.
 	TTL *federation.Duration `json:"ttl,omitempty"`
-	// Draining registers it as draining; a registration without it ends a
-	// drain.
+	// Draining registers it as draining. A registration without it ends a drain.
 	Draining bool `json:"draining,omitempty"`
 }

@@ -10,7 +10,7 @@ import (
 // ProblemType names a kind of problem, for programs.
 type ProblemType string
 
-// The kinds of problems. What its HTTP status says already is ProblemBlank.
+// The problem types. ProblemBlank adds nothing to the HTTP status.
 const (
 	ProblemBlank       ProblemType = "about:blank"
 	ProblemBody        ProblemType = "urn:grayfed:problem:body"        // 400: not JSON, or not one object; Detail has the position
@@ -20,18 +20,17 @@ const (
 	ProblemConflict    ProblemType = "urn:grayfed:problem:conflict"    // 409: other writers were faster; try again
 	ProblemRevision    ProblemType = "urn:grayfed:problem:revision"    // 412: If-Match names another revision
 	ProblemToken       ProblemType = "urn:grayfed:problem:token"       // 401: no token, or one that the edge does not know
-	ProblemRole        ProblemType = "urn:grayfed:problem:role"        // 403: the token may only read
+	ProblemRole        ProblemType = "urn:grayfed:problem:role"        // 403: the token's role does not allow the request
 	ProblemLimit       ProblemType = "urn:grayfed:problem:limit"       // 403: the service has as many instances as the edge allows
-	ProblemOrigin      ProblemType = "urn:grayfed:problem:origin"      // 403: sent by a web page, or to a strange host name
+	ProblemOrigin      ProblemType = "urn:grayfed:problem:origin"      // 403: sent by a web page, or with a Host that is not loopback
 	ProblemUnavailable ProblemType = "urn:grayfed:problem:unavailable" // 503: try again after Retry-After
 	ProblemNotReady    ProblemType = "urn:grayfed:problem:not-ready"   // 503: of /readyz; Detail has the reason
-	ProblemNoInstance  ProblemType = "urn:grayfed:problem:no-instance" // 404: no such instance: register it (anew)
+	ProblemNoInstance  ProblemType = "urn:grayfed:problem:no-instance" // 404: the instance is not registered
 	ProblemNoRelease   ProblemType = "urn:grayfed:problem:no-release"  // 404: no such release
-	ProblemSubscribers ProblemType = "urn:grayfed:problem:subscribers" // 503: too many read the events
+	ProblemSubscribers ProblemType = "urn:grayfed:problem:subscribers" // 503: too many open event streams
 )
 
-// Problem is an error as the API tells it: an RFC 9457 problem document. The
-// client returns it as an error.
+// Problem is an RFC 9457 problem document. The client returns it as an error.
 type Problem struct {
 	Type   ProblemType `json:"type"`
 	Title  string      `json:"title"`
@@ -39,7 +38,7 @@ type Problem struct {
 	Detail string      `json:"detail,omitempty"`
 	// Instance is the path that was asked for.
 	Instance string `json:"instance,omitempty"`
-	// Errors is what is wrong with each field, of body, path or header.
+	// Errors lists the invalid fields of the body, the path or the header.
 	Errors federation.FieldErrors `json:"errors,omitempty"`
 	// Owner is the edge that owns the instance, with ProblemOwned.
 	Owner string `json:"owner,omitempty"`
@@ -47,7 +46,7 @@ type Problem struct {
 
 var _ error = (*Problem)(nil)
 
-// Error is one line: the title, the detail and what is wrong with each field.
+// Error returns the title, the detail and the field errors on one line.
 func (p *Problem) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s (%d)", p.Title, p.Status)

@@ -13,15 +13,15 @@ import (
 	"time"
 )
 
-// UnreachableError says that an edge could not be asked, or broke off or kept
-// silent in the middle of it: then a write may or may not have happened.
+// UnreachableError means that an edge could not be reached, disconnected or timed out. A write may
+// or may not have taken effect.
 type UnreachableError struct {
 	URL     string        // of the edge
 	Timeout time.Duration // of the call
 	Err     error
 }
 
-// Unwrap returns what went wrong.
+// Unwrap returns the cause.
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
 // Error names the edge and what to do.

@@ -155,7 +155,7 @@ func TestNothingToDoWithoutARegistration(t *testing.T) {
 	f := newFederated(t, 1)
 	f.kill(0)
 	r := start(t, f.urls())
-	r.logged("no edge takes the instance")
+	r.logged("no edge accepts the instance")
 	r.stop()
 	if err := <-r.done; err != nil {
 		t.Errorf("Run: %v", err)

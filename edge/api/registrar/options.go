@@ -12,14 +12,12 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Options say what is registered, and where.
+// Options configure a [Registrar].
 type Options struct {
 	Key federation.Key
-	// Registration is what the instance says of itself. Its TTL is 1 s to
-	// 24 h; nil is [api.DefaultTTL].
+	// Registration describes the instance. Its TTL is 1 s to 24 h, by default [api.DefaultTTL].
 	Registration api.Registration
-	// Edges are the URLs of the edges' APIs, the nearest first. One is
-	// required.
+	// Edges are the URLs of the edges' APIs, the nearest first. At least one is required.
 	Edges []string
 	// TokenFile and CAFile are for all edges, see [api.ClientOptions].
 	TokenFile string
@@ -35,7 +33,7 @@ func (o *Options) validate() error {
 	case len(o.Edges) == 0:
 		return errors.New("register an instance: no edge is named")
 	case o.Log == nil:
-		return errors.New("register an instance: no log is given")
+		return errors.New("register an instance: Options.Log is required")
 	}
 	if ttl := o.ttl(); ttl < federation.MinTTL || ttl > federation.MaxTTL {
 		return fmt.Errorf("register an instance: ttl is %s, allowed %s to %s", ttl, federation.MinTTL, federation.MaxTTL)
@@ -50,7 +48,7 @@ func (o *Options) ttl() time.Duration {
 	return time.Duration(*o.Registration.TTL)
 }
 
-// returnPause is how long a nearer edge is left alone.
+// returnPause returns a random time until a nearer edge is tried again.
 func (o *Options) returnPause() time.Duration {
 	within := cmp.Or(o.returns, returnWithin)
 	return within/3 + rand.N(within*2/3)
@@ -60,8 +58,8 @@ func (o *Options) returnPause() time.Duration {
 // needs up to 3 s to queue it.
 const writeTimeout = 4 * time.Second
 
-// callTimeout bounds any other call: two edges that keep silent must leave time for
-// a third to hear the heartbeat within the TTL.
+// callTimeout returns the limit of other calls. After two edges have timed out, a third must still
+// get the heartbeat within the TTL.
 func (o *Options) callTimeout() time.Duration {
 	return cmp.Or(o.timeout, min(max(o.ttl()/6, 500*time.Millisecond), 5*time.Second))
 }

@@ -1,7 +1,5 @@
-// Package registrar keeps one instance registered with the federation: it
-// registers it, sends its heartbeats, moves on to another edge when one dies and
-// back when a nearer one lives again, and takes it out in the end. It is what a
-// program does beside serving.
+// Package registrar keeps one instance registered, from the process that runs it. It registers the
+// instance, sends heartbeats, fails over between edges, and finally drains and deregisters it.
 package registrar
 
 import (
@@ -26,9 +24,9 @@ const (
 	// returnWithin is the longest pause before a nearer edge is tried; the shortest is a
 	// third of it. Instances that left an edge together return to it one after another.
 	returnWithin = time.Minute
-	// limitedPause is what edges ask for with status 429.
+	// limitedPause is the Retry-After that edges send with status 429.
 	limitedPause = time.Second
-	// idlePoll is between two looks at what is in flight.
+	// idlePoll is how often AwaitIdle checks for requests in flight.
 	idlePoll = 100 * time.Millisecond
 )
 
@@ -41,19 +39,19 @@ type Registrar struct {
 	ended  chan struct{} // closed when Run returns
 	queued atomic.Bool   // an edge keeps the registration until etcd answers, and none has shown it yet
 
-	// What follows belongs to the goroutine of Run, and to Deregister after it.
+	// The remaining fields belong to Run, and to Deregister or Fail after it has returned.
 	current    int  // index of the edge that answered last
-	asked      bool // a registration was sent: it may stand even if no answer came
-	accepted   bool // the instance was registered once: what it says of itself is right
+	attempted  bool // a registration was sent; it may have been stored even without a response
+	accepted   bool // the instance was registered once, so its registration is valid
 	registered bool
 	// unconfirmed: only the queue of an edge has the registration, which would be lost with
 	// the edge. It is repeated until etcd has it.
-	unconfirmed bool
-	leaving     bool // it drains and shall not come back
-	trouble     trouble
-	noticed     string // what keeps requests from it, as logged
-	retry       time.Duration
-	returnAt    time.Time // when a nearer edge is tried again
+	unconfirmed  bool
+	leaving      bool // it is draining and must not be registered again
+	failure      failure
+	loggedReason string // the last logged reason why it gets no requests
+	retry        time.Duration
+	returnAt     time.Time // when a nearer edge is tried again
 }
 
 type drainRequest struct {
@@ -86,12 +84,10 @@ func New(opts Options) (*Registrar, error) {
 	return r, nil
 }
 
-// Run registers the instance and keeps it registered until ctx ends; it leaves
-// it registered then. An edge that does not answer is left for the next one, until
-// a nearer one takes heartbeats again, which is tried every 20 to 60 s.
-// An edge that forgot the instance is told anew. Where no edge takes it, Run
-// goes on trying; only a first registration that an edge refuses for what it
-// says, or for its token, is an error. Run is called once.
+// Run registers the instance and sends heartbeats until ctx ends. It does not deregister. If an
+// edge does not answer, Run switches to the next one, and tries a nearer one every 20 to 60 s. If
+// an edge does not know the instance, Run registers it again. Run retries all failures, except a
+// first registration that is rejected for its content or its token. Call it once.
 func (r *Registrar) Run(ctx context.Context) error {
 	defer close(r.ended)
 	timer := time.NewTimer(0)
@@ -104,7 +100,7 @@ func (r *Registrar) Run(ctx context.Context) error {
 			r.leaving = true
 			request.done <- r.drain(request.ctx)
 		case <-timer.C:
-			pause, err := r.keep(ctx)
+			pause, err := r.renew(ctx)
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -116,8 +112,8 @@ func (r *Registrar) Run(ctx context.Context) error {
 	}
 }
 
-// Drain tells the edges to send the instance nothing new. It stays registered
-// and its heartbeats go on. An instance that is not registered will not be.
+// Drain stops new requests to the instance. Its heartbeats continue. If the instance is not
+// registered, it stays that way.
 func (r *Registrar) Drain(ctx context.Context) error {
 	return whileLimited(ctx, func() error {
 		request := drainRequest{ctx: ctx, done: make(chan error, 1)}
@@ -147,15 +143,15 @@ func whileLimited(ctx context.Context, call func() error) error {
 	}
 }
 
-// AwaitIdle waits, after [Registrar.Drain], until all edges that answer know of
-// the drain and have no request at the instance any more.
+// AwaitIdle waits, after [Registrar.Drain], until all edges that answer know of the drain and have
+// no requests in flight to the instance.
 func (r *Registrar) AwaitIdle(ctx context.Context) error {
 	ticker := time.NewTicker(idlePoll)
 	defer ticker.Stop()
 	for !r.idle(ctx) {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait until %s has no request any more: %w", r.opts.Key, ctx.Err())
+			return fmt.Errorf("wait until %s is idle: %w", r.opts.Key, ctx.Err())
 		case <-ticker.C:
 		}
 	}
@@ -177,8 +173,7 @@ func (r *Registrar) idle(ctx context.Context) bool {
 	return answered
 }
 
-// Deregister takes the instance out. It waits for Run to have returned, which
-// would register it anew.
+// Deregister removes the instance. It first waits for Run, which would register it again, to end.
 func (r *Registrar) Deregister(ctx context.Context) error {
 	return r.leave(ctx, "deregister", func(edge *api.Client) (queued bool, err error) {
 		queued, err = edge.Deregister(ctx, r.opts.Key, api.WriteOptions{})
@@ -214,7 +209,7 @@ func (r *Registrar) leave(ctx context.Context, what string, call func(*api.Clien
 			edge.Close()
 		}
 	}()
-	if !r.asked {
+	if !r.attempted {
 		return nil
 	}
 	err := whileLimited(ctx, func() error { return r.atAnyEdge(ctx, what, call) })
@@ -226,7 +221,7 @@ func (r *Registrar) leave(ctx context.Context, what string, call func(*api.Clien
 }
 
 func (r *Registrar) drain(ctx context.Context) error {
-	if !r.asked {
+	if !r.attempted {
 		return nil
 	}
 	err := r.atAnyEdge(ctx, "drain", func(edge *api.Client) (queued bool, err error) {
@@ -245,10 +240,9 @@ func (r *Registrar) update(ctx context.Context, edge *api.Client, u federation.I
 
 var errReplaced = errors.New("another program has registered the instance's id")
 
-// atAnyEdge tries the edges in order until one has written the change to etcd. An edge
-// that queued it has lost etcd, which may answer another one. If no edge does better, the
-// queued change has to do. That the instance is not there is what was wanted. If another
-// program has its id by now, atAnyEdge returns errReplaced.
+// atAnyEdge tries the edges in order until one has written the change to etcd. If an edge only
+// queues it, another may still reach etcd; if none does, the queued change counts as success. So
+// does an instance that is not registered. If another program has its id, it returns errReplaced.
 func (r *Registrar) atAnyEdge(ctx context.Context, what string, call func(*api.Client) (queued bool, err error)) error {
 	var errs []error
 	queuedAt := ""
@@ -259,7 +253,7 @@ func (r *Registrar) atAnyEdge(ctx context.Context, what string, call func(*api.C
 		switch {
 		case err == nil && !r.isOurs(i):
 			return errReplaced
-		case err == nil, status(err) == http.StatusNotFound: // it may be about to see it
+		case err == nil, status(err) == http.StatusNotFound: // the edge's view may be behind
 			queued, err = call(edge)
 		}
 		switch {
@@ -278,29 +272,28 @@ func (r *Registrar) atAnyEdge(ctx context.Context, what string, call func(*api.C
 	return fmt.Errorf("%s %s: %w", what, r.opts.Key, errors.Join(errs...))
 }
 
-// keep sends one sign of life to the first edge that takes it, and returns when
-// the next is due.
-func (r *Registrar) keep(ctx context.Context) (time.Duration, error) {
+// renew sends a heartbeat to the first edge that accepts it, and returns the time until the next.
+func (r *Registrar) renew(ctx context.Context) (time.Duration, error) {
 	if r.leaving && !r.registered {
-		return r.beat(), nil
+		return r.heartbeatInterval(), nil
 	}
-	if r.returns(ctx) {
-		return r.beat(), nil
+	if r.tryNearerEdge(ctx) {
+		return r.heartbeatInterval(), nil
 	}
 	var errs []error
 	for n := range r.edges {
 		at := (r.current + n) % len(r.edges)
-		err := r.tell(ctx, r.edges[at])
+		err := r.renewAt(ctx, r.edges[at])
 		if err == nil {
 			r.succeeded(at, errors.Join(errs...))
-			return r.beat(), nil
+			return r.heartbeatInterval(), nil
 		}
 		if ctx.Err() != nil {
 			return 0, err
 		}
 		errs = append(errs, err)
-		if kind := troubleOf(err); kind != noEdge {
-			if kind == refused && !r.accepted {
+		if kind := classify(err); kind != noEdge {
+			if kind == rejected && !r.accepted {
 				return 0, fmt.Errorf("register %s: %w", r.opts.Key, err)
 			}
 			break // the others would say the same
@@ -308,14 +301,14 @@ func (r *Registrar) keep(ctx context.Context) (time.Duration, error) {
 	}
 	r.failed(errors.Join(errs...))
 	pause := jitter(r.retry)
-	r.retry = min(2*r.retry, r.beat())
+	r.retry = min(2*r.retry, r.heartbeatInterval())
 	return pause, nil
 }
 
-// returns reports whether a nearer edge than the current one has taken the heartbeat, and
-// will get the next ones too. It tries one edge at a time, any of them: more that keep
-// silent could delay the heartbeat beyond the TTL.
-func (r *Registrar) returns(ctx context.Context) bool {
+// tryNearerEdge sends the heartbeat to a nearer edge if that is due, and reports whether it switched to
+// that edge. It tries only one, at random: several timeouts could delay the heartbeat beyond the
+// TTL.
+func (r *Registrar) tryNearerEdge(ctx context.Context) bool {
 	if r.current == 0 || !r.registered || time.Now().Before(r.returnAt) {
 		return false
 	}
@@ -326,17 +319,17 @@ func (r *Registrar) returns(ctx context.Context) bool {
 		return false
 	}
 	r.opts.Log.Info("nearer edge answers again; heartbeats return to it", "edge", r.edges[nearer].URL(), "instance", r.opts.Key)
-	r.current, r.trouble, r.retry = nearer, noTrouble, firstRetry
-	r.notice(r.edges[nearer], i)
+	r.current, r.failure, r.retry = nearer, noFailure, firstRetry
+	r.logStatus(r.edges[nearer], i)
 	return true
 }
 
-// tell sends a heartbeat, or a registration where the edge has none.
-func (r *Registrar) tell(ctx context.Context, edge *api.Client) error {
+// renewAt sends a heartbeat, or a registration where the edge has none.
+func (r *Registrar) renewAt(ctx context.Context, edge *api.Client) error {
 	if r.registered {
 		i, err := edge.Heartbeat(ctx, r.opts.Key)
 		if status(err) != http.StatusNotFound {
-			r.notice(edge, i)
+			r.logStatus(edge, i)
 			if err != nil || i == nil || !r.unconfirmed || r.leaving {
 				return err
 			}
@@ -345,7 +338,7 @@ func (r *Registrar) tell(ctx context.Context, edge *api.Client) error {
 			if r.leaving {
 				return nil
 			}
-			r.opts.Log.Warn("edge does not know the instance any more; it is registered anew", "edge", edge.URL(), "instance", r.opts.Key)
+			r.opts.Log.Warn("edge no longer knows the instance, registering it again", "edge", edge.URL(), "instance", r.opts.Key)
 		}
 	}
 	registration, options := r.opts.Registration, api.WriteOptions{}
@@ -360,7 +353,7 @@ func (r *Registrar) tell(ctx context.Context, edge *api.Client) error {
 			return err
 		}
 	}
-	r.asked = true
+	r.attempted = true
 	i, err := edge.Register(ctx, r.opts.Key, registration, options)
 	if code := status(err); r.registered && (code == http.StatusPreconditionFailed || code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable) {
 		return nil // the edge has accepted the heartbeat; the registration is repeated after the next one
@@ -383,44 +376,44 @@ func (r *Registrar) tell(ctx context.Context, edge *api.Client) error {
 			r.opts.Log.Warn("instance is likely to get no requests", "instance", r.opts.Key, "reason", warning)
 		}
 	}
-	r.registered, r.accepted, r.trouble = true, true, noTrouble
+	r.registered, r.accepted, r.failure = true, true, noFailure
 	return nil
 }
 
-// succeeded notes which edge has taken the heartbeat, and why those before it have not.
+// succeeded records which edge accepted the heartbeat. before has the errors of those tried first.
 func (r *Registrar) succeeded(at int, before error) {
 	if at != r.current {
-		r.opts.Log.Warn("edge does not take heartbeats; they go to another",
-			"edge", r.edges[r.current].URL(), "other", r.edges[at].URL(), "instance", r.opts.Key, "error", before)
+		r.opts.Log.Warn("heartbeat failed, switching to another edge",
+			"edge", r.edges[r.current].URL(), "new_edge", r.edges[at].URL(), "instance", r.opts.Key, "error", before)
 		r.returnAt = time.Now().Add(r.opts.returnPause())
-	} else if r.trouble != noTrouble {
-		r.opts.Log.Info("edge takes the instance again", "edge", r.edges[at].URL(), "instance", r.opts.Key)
+	} else if r.failure != noFailure {
+		r.opts.Log.Info("edge accepts the instance again", "edge", r.edges[at].URL(), "instance", r.opts.Key)
 	}
-	r.current, r.trouble, r.retry = at, noTrouble, firstRetry
+	r.current, r.failure, r.retry = at, noFailure, firstRetry
 }
 
-// failed says what is wrong once for each kind of it.
+// failed logs an error, unless the previous one was of the same kind.
 func (r *Registrar) failed(err error) {
-	kind := troubleOf(err)
-	if kind == r.trouble {
+	kind := classify(err)
+	if kind == r.failure {
 		return
 	}
-	r.trouble = kind
+	r.failure = kind
 	switch kind {
 	case owned:
 		r.opts.Log.Warn("another instance has this id at another edge; trying again until it is gone", "instance", r.opts.Key, "error", err)
-	case refused:
-		r.opts.Log.Error("edge refuses the instance; trying again", "instance", r.opts.Key, "error", err)
+	case rejected:
+		r.opts.Log.Error("edge rejects the instance; trying again", "instance", r.opts.Key, "error", err)
 	default:
-		r.opts.Log.Warn("no edge takes the instance; trying again", "instance", r.opts.Key, "error", err)
+		r.opts.Log.Warn("no edge accepts the instance; trying again", "instance", r.opts.Key, "error", err)
 	}
 }
 
-// beat is the pause between two heartbeats.
-func (r *Registrar) beat() time.Duration { return jitter(r.opts.ttl() / beatsPerTTL) }
+// heartbeatInterval returns the time between two heartbeats.
+func (r *Registrar) heartbeatInterval() time.Duration { return jitter(r.opts.ttl() / beatsPerTTL) }
 
 // jitter shortens a pause by up to a tenth, so that instances that started
 // together do not stay in step.
 func jitter(d time.Duration) time.Duration {
-	return d - time.Duration(rand.Int64N(int64(d)/10+1))
+	return d - rand.N(d/10+1)
 }

@@ -141,9 +141,9 @@ func TestMovesOnWhenAnEdgeDies(t *testing.T) {
 			}
 		}
 	})
-	r.loggedTimes("they go to another", 2)
+	r.loggedTimes("switching to another edge", 2)
 	f.await(seen, "edge 2 POST/heartbeat", "edge 2 POST/heartbeat")
-	if n := r.log.count("they go to another"); n != 2 {
+	if n := r.log.count("switching to another edge"); n != 2 {
 		t.Errorf("two moves were logged %d times", n)
 	}
 	r.end()
@@ -187,10 +187,10 @@ func TestStartsBeforeItsEdges(t *testing.T) {
 		late.refuse = &api.Problem{Type: api.ProblemUnavailable, Title: "Service Unavailable", Status: http.StatusServiceUnavailable}
 	})
 	r := start(t, late.urls())
-	r.logged("no edge takes the instance")
+	r.logged("no edge accepts the instance")
 	late.edit(func() { late.refuse = nil })
 	late.await(0, "edge 0 PUT", "edge 0 POST/heartbeat")
-	if n := r.log.count("no edge takes the instance"); n != 1 {
+	if n := r.log.count("no edge accepts the instance"); n != 1 {
 		t.Errorf("one trouble was logged %d times", n)
 	}
 }
@@ -369,11 +369,11 @@ func TestRefusals(t *testing.T) {
 	f.edit(func() {
 		f.refuse = &api.Problem{Type: api.ProblemToken, Title: "Unauthorized", Status: http.StatusUnauthorized}
 	})
-	r.logged("edge refuses the instance")
+	r.logged("edge rejects the instance")
 	seen := f.await(0, "edge 0 POST/heartbeat", "edge 0 POST/heartbeat")
 	f.edit(func() { f.refuse = nil })
 	f.await(seen, "edge 0 POST/heartbeat")
-	r.logged("edge takes the instance again")
+	r.logged("edge accepts the instance again")
 }
 
 // TestWaitsWhileChangesAreLimited: an edge that takes no more changes of the service for a moment

@@ -7,32 +7,32 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// trouble is a kind of failure, by what is to be done about it.
-type trouble uint8
+// failure classifies errors by how to react to them.
+type failure uint8
 
 const (
-	noTrouble trouble = iota
-	noEdge            // another edge may take it
-	owned             // somebody else lives under the id
-	refused           // what it says, or its token, is wrong
+	noFailure failure = iota
+	noEdge            // another edge may accept the call
+	owned             // another live instance has the id
+	rejected          // the registration or the token is invalid
 )
 
-func troubleOf(err error) trouble {
+func classify(err error) failure {
 	switch code := status(err); {
 	case err == nil:
-		return noTrouble
+		return noFailure
 	case code == http.StatusConflict:
 		return owned
 	case code == http.StatusRequestTimeout, code == http.StatusTooManyRequests,
 		code == http.StatusPreconditionFailed: // the edge does not know the newest state yet
 		return noEdge
 	case code >= 400 && code < 500:
-		return refused
+		return rejected
 	}
 	return noEdge
 }
 
-// status is that of an edge's refusal, 0 when it is none.
+// status returns the HTTP status of an edge's error response, or 0 for other errors.
 func status(err error) int {
 	if problem, ok := errors.AsType[*api.Problem](err); ok {
 		return problem.Status

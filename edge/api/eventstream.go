@@ -17,23 +17,20 @@ import (
 const (
 	// maxEvent bounds an event, in bytes, and a line of the stream.
 	maxEvent = 1 << 20
-	// eventSilence is how long a stream may be silent: an edge that lives
-	// writes a comment every 15 s.
+	// eventSilence is how long a stream may be silent. Edges send a keepalive every 15 s.
 	eventSilence = 45 * time.Second
 )
 
-// errSilent ends a stream whose edge is gone without a word.
-var errSilent = errors.New("no sign of life from the edge")
+// errSilent ends a stream after eventSilence.
+var errSilent = errors.New("the edge has stopped sending keepalives")
 
 // LatestEvents returns up to 1,000 events that the edge has kept, the oldest first.
 func (c *Client) LatestEvents(ctx context.Context) (*Events, error) {
 	return get[Events](ctx, c, "/v1/events")
 }
 
-// Events yields the edge's events after the one whose id is after; empty:
-// those from now on. It ends with ctx, with an error in its last yield
-// otherwise: the edge is gone, or refused (see [Client]). [EventMissed] says
-// that events are lost to this reader.
+// Events yields the events after the one with the given id, or all new ones if after is empty. It
+// ends when ctx ends, or after yielding an error (see [Client]). [EventMissed] marks a gap.
 func (c *Client) Events(ctx context.Context, after string) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		stream, cancel := context.WithCancelCause(ctx)
@@ -47,7 +44,7 @@ func (c *Client) Events(ctx context.Context, after string) iter.Seq2[Event, erro
 	}
 }
 
-// events calls found for each event; it is nil when found has seen enough.
+// events calls found for each event. It returns nil when found returns false.
 func (c *Client) events(ctx context.Context, after string, alive func(), found func(Event) bool) error {
 	request, err := c.request(ctx, http.MethodGet, "/v1/events", nil)
 	if err != nil {
@@ -61,7 +58,7 @@ func (c *Client) events(ctx context.Context, after string, alive func(), found f
 	if err != nil {
 		return c.failed(ctx, request, err)
 	}
-	defer func() { _ = response.Body.Close() }() // a stream is left, not ended
+	defer func() { _ = response.Body.Close() }() // nothing depends on it
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if response.StatusCode != http.StatusOK || kind != ContentTypeEvents {
 		data, err := io.ReadAll(io.LimitReader(response.Body, MaxBody))
@@ -75,13 +72,12 @@ func (c *Client) events(ctx context.Context, after string, alive func(), found f
 		err = context.Cause(ctx)
 	}
 	if err != nil {
-		return &UnreachableError{URL: c.base, Timeout: c.timeout, Err: fmt.Errorf("events broke off: %w", err)}
+		return &UnreachableError{URL: c.opts.URL, Timeout: c.opts.Timeout, Err: fmt.Errorf("event stream interrupted: %w", err)}
 	}
 	return nil
 }
 
-// readEvents reads a stream as the HTML standard has it ("Server-sent events",
-// 9.2.6), but for the fields that no edge writes.
+// readEvents parses the data fields of server-sent events (HTML standard, 9.2.6).
 func readEvents(stream io.Reader, alive func(), found func(Event) bool) error {
 	lines := bufio.NewScanner(stream)
 	lines.Buffer(nil, maxEvent)
@@ -97,11 +93,11 @@ func readEvents(stream io.Reader, alive func(), found func(Event) bool) error {
 			continue
 		}
 		if len(line) > 0 || len(data) == 0 {
-			continue // id and event stand in the data too; comments
+			continue // a comment, or a field that the data repeats
 		}
 		var e Event
 		if err := json.Unmarshal(data, &e); err != nil {
-			return fmt.Errorf("ill-formed event: %w", err)
+			return fmt.Errorf("malformed event: %w", err)
 		}
 		data = data[:0]
 		if !found(e) {

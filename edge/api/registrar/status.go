@@ -7,17 +7,17 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// notice logs when something begins to keep requests from the instance, and when that ends.
-// i is what an edge said of it last, nil if it did not see it yet.
-func (r *Registrar) notice(edge *api.Client, i *api.Instance) {
+// logStatus logs when the instance stops or resumes getting requests. i is from an edge's latest
+// response, and nil if that edge does not see the instance yet.
+func (r *Registrar) logStatus(edge *api.Client, i *api.Instance) {
 	if i == nil {
 		return
 	}
-	why, unhealthy := r.obstacle(i)
-	if why == r.noticed {
+	why, unhealthy := r.unusableReason(i)
+	if why == r.loggedReason {
 		return
 	}
-	r.noticed = why
+	r.loggedReason = why
 	log := r.opts.Log.With("instance", r.opts.Key, "edge", edge.URL())
 	switch {
 	case why == "":
@@ -29,12 +29,11 @@ func (r *Registrar) notice(edge *api.Client, i *api.Instance) {
 	}
 }
 
-// obstacle returns what keeps requests from the instance, "" if nothing does, and whether
-// that is its health.
-func (r *Registrar) obstacle(i *api.Instance) (why string, unhealthy bool) {
+// unusableReason returns why the instance gets no requests, or "", and whether its health is the reason.
+func (r *Registrar) unusableReason(i *api.Instance) (why string, unhealthy bool) {
 	switch {
 	case i.Address != r.opts.Registration.Address && r.isOurs(i):
-		return "etcd does not answer, and edges know only the address before, " + i.Address, false
+		return "etcd does not answer, and edges know only its previous address, " + i.Address, false
 	case !r.isOurs(i):
 		return "another program has registered this id, at " + i.Address, false
 	case i.Health.Status == federation.Unhealthy.String():
@@ -47,9 +46,9 @@ func (r *Registrar) obstacle(i *api.Instance) (why string, unhealthy bool) {
 		}
 		return why, true
 	case i.Draining && !r.leaving && !r.opts.Registration.Draining:
-		return "somebody drained it; grayfed undrain ends that", false
+		return "it has been drained; grayfed undrain reverts that", false
 	case i.Weight == 0 && i.RegisteredWeight != nil:
-		return "somebody set its weight to 0; grayfed weight changes that", false
+		return "its weight has been set to 0; grayfed weight changes that", false
 	}
 	return "", false
 }
