@@ -6,6 +6,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry"
 )
 
 // deniedEndpoint reports an endpoint whose address is denied.
@@ -61,4 +62,40 @@ func (e *Edge) ejectionEvents(records []federation.HealthRecord) {
 		}
 		e.publish(event)
 	}
+}
+
+// instanceEvent reports a change of an instance in the registry.
+func (e *Edge) instanceEvent(ev registry.Event) {
+	event := api.Event{
+		Type: api.EventType("instance." + string(ev.Kind)), Time: ev.Time.UTC(),
+		Service: ev.Service, Instance: ev.ID, Owner: ev.Owner, PreviousOwner: ev.Previous, Revision: ev.Revision,
+		Stamp: ev.Stamp, SupersededBy: ev.By,
+	}
+	event.Detail = map[registry.EventKind]string{
+		registry.EventExpired:        "its heartbeats have ended",
+		registry.EventStale:          "kept without accepted heartbeats; only health checks decide whether it gets requests",
+		registry.EventReplayRejected: "a change that waited for etcd was dropped: the instance was removed, replaced or taken over in the meantime",
+		registry.EventReplayExpired:  "a change that waited for etcd was dropped: it is too old",
+	}[ev.Kind]
+	if ev.Kind == registry.EventExpired && ev.Owner == e.self.ID {
+		e.log.Warn("instance removed, its heartbeats have ended", "instance", ev.String())
+	}
+	e.events.Publish(event)
+}
+
+// edgeEvent reports a new gossip status of another edge. lasted is the duration of its previous
+// status, or 0 if the edge is new.
+func (e *Edge) edgeEvent(edge federation.Edge, lasted time.Duration) {
+	facts := []any{"edge", edge.ID, "zone", edge.Zone}
+	switch {
+	case edge.Status == federation.EdgeDead:
+		e.log.Warn("edge considered dead, other edges of its zone or region take over its instances", facts...)
+	case edge.Status == federation.EdgeLeft:
+		e.log.Info("edge stopped", facts...)
+	case lasted > 0:
+		e.log.Info("edge alive again", append(facts, "after", lasted.Round(time.Millisecond).String())...)
+	default:
+		e.log.Info("edge alive", facts...)
+	}
+	e.publish(api.Event{Type: api.EventEdge, Edge: edge.ID, Zone: edge.Zone, Status: string(edge.Status)})
 }

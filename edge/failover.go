@@ -59,10 +59,8 @@ func (e *Edge) checkURL() string {
 	return e.self.Admin + path
 }
 
-type failoverStatus struct{ edge *Edge }
-
-func (s failoverStatus) Failover() api.Failover {
-	e := s.edge
+// failoverStatus returns the response to GET /v1/failover.
+func (e *Edge) failoverStatus() api.Failover {
 	status := api.Failover{Edge: e.self.ID, Zone: e.self.Zone, Consul: api.FailoverConsul{ConfirmedMS: -1}, Entries: []api.FailoverEntry{}}
 	if e.failover != nil {
 		e.failover.Describe(&status)

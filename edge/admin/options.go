@@ -52,11 +52,6 @@ type Explainer interface {
 	Explain(r api.ExplainRequest) api.Explanation
 }
 
-// Failover reports the DNS entries of this edge and the others.
-type Failover interface {
-	Failover() api.Failover
-}
-
 // Options configure a [Server].
 type Options struct {
 	// Address is "ip:port", "localhost:port" or ":port". Off loopback it needs TLS and tokens.
@@ -87,7 +82,7 @@ type Options struct {
 	// Certificates returns the certificates of the data and peer listeners. It may be nil.
 	Certificates func() []api.Certificate
 	Explainer    Explainer
-	Failover     Failover
+	Failover     func() api.Failover
 	Events       *Events
 	// Ready returns why the edge is not ready, or nil.
 	Ready func() error

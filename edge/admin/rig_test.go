@@ -57,7 +57,7 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 		Status:           r.state,
 		Documents:        r.state,
 		Explainer:        r.state,
-		Failover:         r.state,
+		Failover:         r.state.Failover,
 		Events:           r.events,
 		Ready:            r.state.ready,
 		Gatherer:         r.metrics,

@@ -23,7 +23,7 @@ func (s *Server) getReadyz(*request) (any, error) {
 	return map[string]string{"status": "ready"}, nil
 }
 
-func (s *Server) getFailover(*request) (any, error) { return s.opts.Failover.Failover(), nil }
+func (s *Server) getFailover(*request) (any, error) { return s.opts.Failover(), nil }
 
 // maxScrapes limits concurrent scrapes, which are expensive.
 const maxScrapes = 4

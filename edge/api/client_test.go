@@ -150,7 +150,7 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 	c := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "hello")
 	}, ClientOptions{})
-	if _, err := c.Federation(t.Context()); err == nil || !strings.Contains(err.Error(), "not what an edge says") {
+	if _, err := c.Federation(t.Context()); err == nil || !strings.Contains(err.Error(), "invalid response") {
 		t.Errorf("text instead of JSON: %v", err)
 	}
 	for _, err := range c.Events(t.Context(), "") {
@@ -276,7 +276,7 @@ func TestReadEvents(t *testing.T) {
 		"in two lines":      {"data: {\"id\":\ndata: \"1\"}\n\n", "1 ", "EOF"},
 		"an unfinished one": {"data: {\"id\":\"1\"}\n", "", "EOF"},
 		"retry alone":       {"retry: 1000\n\n", "", "EOF"},
-		"no JSON":           {"data: hello\n\n", "", "ill-formed event"},
+		"no JSON":           {"data: hello\n\n", "", "malformed event"},
 		"a line too long":   {"data: " + strings.Repeat("x", maxEvent) + "\n\n", "", "too long"},
 		"lines without end": {strings.Repeat("data: "+strings.Repeat("x", 1023)+"\n", 1100), "", "more than 1048576 bytes"},
 	} {

@@ -81,8 +81,8 @@ type Event struct {
 	// Revision is the etcd revision of the write that took effect.
 	Revision int64 `json:"revision,omitempty"`
 	// Stamp identifies the reported write, and SupersededBy the write that won over it.
-	Stamp        *federation.Stamp `json:"stamp,omitempty"`
-	SupersededBy *federation.Stamp `json:"superseded_by,omitempty"`
+	Stamp        federation.Stamp `json:"stamp,omitzero"`
+	SupersededBy federation.Stamp `json:"superseded_by,omitzero"`
 	// Detail is a human-readable description.
 	Detail string `json:"detail,omitempty"`
 }

@@ -173,11 +173,11 @@ func TestOptions(t *testing.T) {
 		opts registrar.Options
 		says string
 	}{
-		"no edge":       {registrar.Options{Log: log}, "no edge"},
-		"no log":        {registrar.Options{Edges: []string{"http://127.0.0.1:1"}}, "no log"},
-		"no heartbeats": {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}, Registration: api.Registration{TTL: ttl(0)}}, "ttl is 0s"},
-		"ill-formed":    {registrar.Options{Log: log, Edges: []string{"127.0.0.1:1"}}, "127.0.0.1:1"},
-		"well":          {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}}, ""},
+		"no edge":         {registrar.Options{Log: log}, "no edge"},
+		"Log is required": {registrar.Options{Edges: []string{"http://127.0.0.1:1"}}, "no log"},
+		"no heartbeats":   {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}, Registration: api.Registration{TTL: ttl(0)}}, "ttl is 0s"},
+		"ill-formed":      {registrar.Options{Log: log, Edges: []string{"127.0.0.1:1"}}, "127.0.0.1:1"},
+		"well":            {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}}, ""},
 	} {
 		_, err := registrar.New(c.opts)
 		if (err != nil) != (c.says != "") || err != nil && !strings.Contains(err.Error(), c.says) {
