@@ -45,7 +45,16 @@ func (e FieldErrors) Error() string {
 	return strings.Join(parts, "; ")
 }
 
-func (e *FieldErrors) add(field, found, allowed string) {
+// Err returns the errors, or nil if there are none.
+func (e FieldErrors) Err() error {
+	if len(e) == 0 {
+		return nil
+	}
+	return e
+}
+
+// Add appends an error.
+func (e *FieldErrors) Add(field, found, allowed string) {
 	*e = append(*e, FieldError{Field: field, Found: found, Allowed: allowed})
 }
 
@@ -92,7 +101,7 @@ func (i *Instance) Validate() error {
 	var wrong FieldErrors
 	name := func(field, text string, required bool) {
 		if (text != "" || required) && !ValidName(text) {
-			wrong.add(field, Quote(text), nameRule)
+			wrong.Add(field, Quote(text), nameRule)
 		}
 	}
 	name("service", i.Service, true)
@@ -102,24 +111,24 @@ func (i *Instance) Validate() error {
 	name("region", i.Region, false)
 	name("version", i.Version, false)
 	if _, err := parseAddress(i.Address); err != nil {
-		wrong.add("address", Quote(i.Address), "IP address and port, like 10.0.0.7:8080 or [fd00::7]:8080")
+		wrong.Add("address", Quote(i.Address), "IP address and port, like 10.0.0.7:8080 or [fd00::7]:8080")
 	}
 	if i.Weight < 0 || i.Weight > MaxWeight {
-		wrong.add("weight", strconv.Itoa(i.Weight), weightRule)
+		wrong.Add("weight", strconv.Itoa(i.Weight), weightRule)
 	}
 	if i.Capacity < 0 || i.Capacity > MaxCapacity {
-		wrong.add("capacity", strconv.Itoa(i.Capacity), "0 (not declared) to 1000000")
+		wrong.Add("capacity", strconv.Itoa(i.Capacity), "0 (not declared) to 1000000")
 	}
 	switch i.Protocol {
 	case "", HTTP1, H2C, H2, HTTPS:
 	default:
-		wrong.add("protocol", Quote(string(i.Protocol)), "http/1.1, h2c, h2 or https")
+		wrong.Add("protocol", Quote(string(i.Protocol)), "http/1.1, h2c, h2 or https")
 	}
 	if ttl := time.Duration(i.TTL); ttl != 0 && (ttl < MinTTL || ttl > MaxTTL) {
-		wrong.add("ttl", ttl.String(), "0 (no heartbeats) or 1s to 24h")
+		wrong.Add("ttl", ttl.String(), "0 (no heartbeats) or 1s to 24h")
 	}
 	if !validHealthPath(i.HealthPath) {
-		wrong.add("healthPath", Quote(i.HealthPath), "a path beginning with /, at most 512 printable ASCII bytes")
+		wrong.Add("healthPath", Quote(i.HealthPath), "a path beginning with /, at most 512 printable ASCII bytes")
 	}
 	validateTags(&wrong, i.Tags)
 	if len(wrong) > 0 {
@@ -137,7 +146,7 @@ func validHealthPath(path string) bool {
 
 func validateTags(wrong *FieldErrors, tags map[string]string) {
 	if len(tags) > MaxTags {
-		wrong.add("tags", strconv.Itoa(len(tags))+" tags", "at most 32")
+		wrong.Add("tags", strconv.Itoa(len(tags))+" tags", "at most 32")
 		return
 	}
 	names := make([]string, 0, len(tags))
@@ -147,16 +156,16 @@ func validateTags(wrong *FieldErrors, tags map[string]string) {
 		size += len(tag) + len(value)
 	}
 	if size > maxTagsSize {
-		wrong.add("tags", strconv.Itoa(size)+" bytes", "at most 4096 bytes in all names and values together")
+		wrong.Add("tags", strconv.Itoa(size)+" bytes", "at most 4096 bytes in all names and values together")
 		return
 	}
 	sort.Strings(names)
 	for _, tag := range names {
 		if !ValidName(tag) || len(tag) > MaxTagName {
-			wrong.add("tags", "name "+Quote(tag), "1 to 64 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
+			wrong.Add("tags", "name "+Quote(tag), "1 to 64 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
 		}
 		if value := tags[tag]; len(value) > MaxTagValue || !printable(value, true) {
-			wrong.add("tags."+shorten(tag), Quote(value), "at most 256 printable ASCII bytes")
+			wrong.Add("tags."+shorten(tag), Quote(value), "at most 256 printable ASCII bytes")
 		}
 	}
 }
