@@ -67,7 +67,7 @@ func TestSpillThroughAnotherEdge(t *testing.T) {
 	az1 := f.start("az1-edge", "az1", documents, forwarded)
 	az2 := f.start("az2-edge", "az2", documents, forwarded)
 	direct := f.start("direct", "az3", documents, forwarded, func(p *config.Bootstrap) {
-		p.Zones = []config.Zone{{Name: "az2", Reach: config.ReachDirect}}
+		p.ZoneReach = map[string]string{"az2": config.ReachDirect}
 	})
 	f.meet()
 	address := f.ca.serve(t, federation.HTTP1, func(w http.ResponseWriter, r *http.Request) {

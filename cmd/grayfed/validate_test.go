@@ -125,8 +125,8 @@ func TestValidateShowsUpstreamPaths(t *testing.T) {
 - { apiVersion: grayfed/v1, kind: Service, metadata: { name: users }, spec: { health_path: /api/health } }
 `)
 	got := grayfed(t, "validate", dir)
-	want := "warning: " + filepath.Join(dir, "routes.yaml") + `:2:74: [1].rewrite: found a rewrite that takes "/api" off, ` +
-		`which the health_path of service "users" carries ("/api/health"): /api/users/1 becomes /users/1, allowed paths as the service serves them
+	want := "warning: " + filepath.Join(dir, "routes.yaml") + `:2:74: [1].rewrite: found a rewrite that removes "/api", ` +
+		`although the health_path of service "users" begins with it ("/api/health"): /api/users/1 becomes /users/1, allowed a rewrite to paths that the service serves
 route users: /api/users/1 is rewritten to /users/1
 1 file valid: 0 edges, 2 routes, 1 service, 0 releases; 1 warning
 `

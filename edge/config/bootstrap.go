@@ -1,16 +1,28 @@
 package config
 
 import (
+	"cmp"
 	"net/netip"
 	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
-// Bootstrap is the settings of one edge process: edge.yaml. REFERENCE.md has the
-// meaning, range and default of every key, made from the decode methods of the
-// types below.
+const (
+	ms       = time.Millisecond
+	day      = 24 * time.Hour
+	maxList  = 1000 // items of a list that has no limit of its own
+	maxPort  = 65535
+	nameRule = "1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit"
+)
+
+// Bootstrap holds the settings of one edge process: edge.yaml. The decode method next to
+// each type gives the meaning, range and default of its fields, and so does REFERENCE.md.
 type Bootstrap struct {
-	// File is edge.yaml, and Settings are all keys as they count; both are empty for
-	// settings made in code.
+	// File is the path of edge.yaml, and Settings lists its effective values. Both are
+	// empty for a Bootstrap that was made in code.
 	File     string
 	Settings Settings
 
@@ -27,114 +39,145 @@ type Bootstrap struct {
 	Gossip         Gossip
 	Documents      string
 	TrustedProxies []netip.Prefix
-	// Forwarded is off by default, as in Envoy and HAProxy: hardly any upstream
-	// reads the field, and it is longer than all the others.
+	// Forwarded is off by default, as in Envoy and HAProxy: few upstreams read the
+	// header, and it is longer than all the others.
 	Forwarded    bool
 	Registration Registration
 	ZoneOrder    []string
-	// Reach is how endpoints of other zones are reached; Zones has the exceptions.
-	// By gateway needs Peer.
-	Reach    string
-	Zones    []Zone
-	Peer     Peer
-	Log      Log
-	Health   Health
-	Upstream Upstream
-	Shutdown Shutdown
-	// Failover is nil for an edge without an entry in DNS; Consul and DNS need
-	// it, and are nil where there is none.
+	Reach        string            // see [Bootstrap.ReachOf]
+	ZoneReach    map[string]string // overrides Reach, by zone
+	Peer         Peer
+	Log          Log
+	Health       Health
+	Upstream     Upstream
+	Shutdown     Shutdown
+	// Failover, Consul and DNS are nil if their sections are absent.
 	Failover *Failover
 	Consul   *Consul
 	DNS      *DNS
 }
 
-// Listen is the data listener, the one that other edges are told of, and what
-// all listeners for clients have in common.
-type Listen struct {
-	Listener
-	Timeouts ListenTimeouts
-	Limits   Limits
+// DefaultBootstrap returns the defaults. The caller must set ID, Zone and Documents.
+func DefaultBootstrap() *Bootstrap {
+	b := new(Bootstrap)
+	mode{}.readEmpty(b.decode)
+	return b
 }
 
-// ListenTimeouts bound what a slow client can hold.
-type ListenTimeouts struct {
-	ReadHeader time.Duration
-	// Body bounds neither the length of a body nor the time for all of it, since
-	// each [Limits.MinBodyRate] bytes give a second back. After that the request gets
-	// 408. (nginx: 60 s between two reads, without a rate.)
-	Body  time.Duration
-	Idle  time.Duration
-	Write time.Duration
+// LoadBootstrap reads and validates edge.yaml. The error is a [Problems].
+func LoadBootstrap(path string) (*Bootstrap, error) {
+	data, problems := readFile(path)
+	if problems != nil {
+		return nil, problems
+	}
+	return ParseBootstrap(path, data)
 }
 
-// Limits bound a request's head, and how slowly its body may come. The length of bodies
-// has no limit.
-type Limits struct {
-	MaxHeaderBytes int // Envoy: 60 KiB
-	MaxHeaders     int // Envoy's default
-	// MinBodyRate is in bytes a second, as in Kestrel (Apache: 500). It holds for what
-	// clients send when the edge waits for it.
-	MinBodyRate int
+// ParseBootstrap is [LoadBootstrap] for data that has been read already. Problems are
+// reported for file, and relative paths start from its folder.
+func ParseBootstrap(file string, data []byte) (*Bootstrap, error) {
+	return parseBootstrap(File{file, data}, nil)
 }
 
-// Admin is the HTTP API. Off loopback it needs TLS and TokensFile, else the
-// settings are refused.
-type Admin struct {
-	Address       string
-	TLS           TLSFiles // without CAFile
-	TokensFile    string
-	HealthAddress string
+// parseBootstrap adds missing variables and files to warnings, unless that is nil. If a value
+// is missing, the errors of Validate go there too: they may not occur where the edge runs.
+func parseBootstrap(file File, warnings *Problems) (*Bootstrap, error) {
+	roots, problems := parseYAML(file)
+	switch {
+	case len(problems) > 0:
+	case len(roots) == 0:
+		problems.add(Problem{File: file.Name, Found: "nothing", Allowed: "the settings of an edge: id, zone, documents, ..."})
+	case len(roots) > 1:
+		problems.add(Problem{File: file.Name, Line: roots[1].Line, Column: roots[1].Column, Found: "another YAML document", Allowed: "one"})
+	}
+	if len(roots) == 0 {
+		return nil, problems.sorted()
+	}
+	root := mode{missingFiles: warnings}.root(file.Name, "", roots[0], &problems)
+	missing := cmp.Or(warnings, &problems)
+	root.d.origins = make(map[*yaml.Node]origin)
+	root.d.expand(roots[0], "", missing)
+	incomplete := len(root.d.rejected) > 0
+	b := &Bootstrap{File: file.Name}
+	if o := root.open(); o != nil {
+		b.decode(o)
+		o.rejectUnknown()
+		if incomplete {
+			o.d.problems = missing
+		}
+		o.validate(b.Validate())
+	}
+	if err := problems.sorted(); err != nil {
+		return nil, err
+	}
+	b.Settings = root.settings("")
+	b.deriveDefaults()
+	return b, nil
 }
 
-// TLSFiles name PEM files.
-type TLSFiles struct {
-	CAFile   string // who signs the other side; empty: the system's roots
-	CertFile string
-	KeyFile  string
+func (b *Bootstrap) decode(o *object) {
+	const documentsRule = "the path of a file or folder"
+	o.identifier("id", &b.ID).doc("Names this edge in the federation; a second edge with the same id is rejected.")
+	o.text("cluster", &b.Cluster).check(federation.ValidName, nameRule).doc("Names the cluster that the edge runs in.")
+	o.identifier("zone", &b.Zone).doc("Names the availability zone of the edge.")
+	o.text("region", &b.Region).check(federation.ValidName, nameRule).doc("Names the zone's region; requests fail over within a region first.")
+	o.filePath("data_dir", &b.DataDir).or("/var/lib/grayfed").notEmpty("nothing", "a folder").
+		doc("Folder for the edge's clock, writes that are queued for etcd, and the last good registry and documents; each edge needs its own.")
+	o.filePath("documents", &b.Documents).required(documentsRule).notEmpty("nothing", documentsRule).
+		doc("File with the documents, or folder whose *.yaml, *.yml and *.json files are read.")
+	o.section("listen", "The main listener for clients, whose address is announced to other edges.", b.Listen.decode)
+	mappings(o, "listeners", &b.Listeners, maxList, (*Listener).decodeNamed).doc("More listeners for clients, with the timeouts and limits of listen.")
+	o.section("admin", "The HTTP API, health checks and metrics; an address other than loopback needs tls and tokens_file.", b.Admin.decode)
+	o.section("etcd", "The store of the registry, shared by all edges.", b.Etcd.decode)
+	o.section("gossip", "How edges exchange health and load; an address other than loopback needs key_file.", b.Gossip.decode)
+	o.networks("trusted_proxies", &b.TrustedProxies).
+		doc("Peers whose X-Forwarded-* headers are extended instead of replaced, and whose release tags are accepted on routes with tags: trusted.")
+	o.flag("forwarded", &b.Forwarded).doc("Sends a Forwarded header (RFC 7239) to upstreams in addition to X-Forwarded-*.")
+	o.section("registration", "Which instances may register, and how long they are kept.", b.Registration.decode)
+	o.texts("zone_order", &b.ZoneOrder, maxList).check(federation.ValidName, nameRule).
+		doc("Order in which zones of other regions are tried; unlisted zones come last, by name.")
+	o.section("log", "The process log and the access log, both on standard output.", b.Log.decode)
+	o.section("health", "How the edge decides whether endpoints are healthy.", b.Health.decode)
+	o.section("upstream", "Connections to endpoints.", b.Upstream.decode)
+	o.section("shutdown", "What happens after SIGTERM.", b.Shutdown.decode)
+	b.decodeReach(o)
+	b.decodeFailover(o)
+	o.planned("tls", "tracing", "otel")
 }
 
-// Etcd is the registry's store. Username and PasswordFile go together.
-type Etcd struct {
-	Endpoints    []string
-	Prefix       string
-	TLS          TLSFiles
-	Username     string
-	PasswordFile string
-	DialTimeout  time.Duration
-	// CompactionRetention is how much of etcd's history is kept; 0: edges do not
-	// compact etcd.
-	CompactionRetention time.Duration
+// Validate checks the rules that involve several settings; single values are checked when
+// they are read. It uses no files and no network. The error is a [federation.FieldErrors].
+func (b *Bootstrap) Validate() error {
+	var e federation.FieldErrors
+	b.validateListeners(&e)
+	b.Admin.validate(&e)
+	b.Etcd.validate(&e)
+	b.Gossip.validate(&e)
+	b.Upstream.TLS.validate(&e, "upstream.tls")
+	b.validateZones(&e)
+	b.validateFailover(&e)
+	return e.Err()
 }
 
-// Gossip carries health between edges. Off loopback it needs KeyFile, else
-// the settings are refused. The defaults make a killed edge known to all in
-// about a second.
-type Gossip struct {
-	Bind                   string
-	Advertise              string
-	KeyFile                string
-	Peers                  []string
-	ProbeInterval          time.Duration
-	ProbeTimeout           time.Duration
-	SuspicionMultiplier    int
-	SuspicionMaxMultiplier int
-	GossipInterval         time.Duration
+// deriveDefaults sets the defaults that depend on other settings.
+func (b *Bootstrap) deriveDefaults() {
+	if b.Registration.AllowedCIDRs == nil {
+		networks := []string{"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"} // RFC 1918, RFC 4193
+		if onLoopback(b.Admin.Address) {
+			networks = append(networks, "127.0.0.0/8", "::1/128")
+		}
+		for _, network := range networks {
+			b.Registration.AllowedCIDRs = append(b.Registration.AllowedCIDRs, netip.MustParsePrefix(network))
+		}
+		b.Settings.derive("registration.allowed_cidrs", networks, "admin.address")
+	}
+	if b.Gossip.Advertise == "" {
+		b.Gossip.Advertise = b.Gossip.Bind
+		b.Settings.derive("gossip.advertise", b.Gossip.Advertise, "gossip.bind")
+	}
 }
 
-// Registration decides what may register.
-type Registration struct {
-	// AllowedCIDRs are by default the private ranges of RFC 1918 and RFC 4193 and,
-	// as long as the admin listener is on loopback, loopback.
-	AllowedCIDRs []netip.Prefix
-	// DeniedAddresses are ports and networks: see [Registration.Denied].
-	DeniedAddresses []string
-	// MaxInstancesPerService keeps one token from filling etcd: by default, the largest records of
-	// one service take about a tenth of etcd's default quota of 2 GB.
-	MaxInstancesPerService int
-	OrphanTTL              time.Duration
-}
-
-// Log is the process log and the access log, both on standard output.
+// Log configures the process log and the access log.
 type Log struct {
 	Level       string
 	Format      string
@@ -142,120 +185,48 @@ type Log struct {
 	AccessQueue int
 }
 
-// Health is how endpoints are judged.
-type Health struct {
-	Probe            Probe
-	OutlierDetection OutlierDetection
-	PanicThreshold   int // Envoy: healthy_panic_threshold
+func (l *Log) decode(o *object) {
+	o.choice("level", &l.Level, "debug", "info", "warn", "error").or("info").doc("Lowest level that is logged.")
+	o.choice("format", &l.Format, "json", "text").or("json").doc("Format of the process log; the access log is always JSON.")
+	o.flag("access", &l.Access).or(true).doc("Writes one line for each request.")
+	o.integer("access_queue", &l.AccessQueue, 64, 1_000_000).or(8192).doc("Access log lines that may wait to be written; excess lines are dropped and counted.")
 }
 
-// Probe is the active check.
-type Probe struct {
-	Interval           time.Duration
-	Timeout            time.Duration
-	UnhealthyThreshold int // in a row until unhealthy
-}
-
-// OutlierDetection is the passive check. GatewayFailures and WindowPercent eject an endpoint
-// only if the other endpoints for the same requests do better.
-type OutlierDetection struct {
-	ConnectFailures int // in a row
-	GatewayFailures int // in a row (502, 503, 504, resets)
-	// FailurePercentage catches endpoints that fail now and then: the share of
-	// failures in the last minute, judged from WindowMinimum requests on.
-	FailurePercentage int
-	RequestVolume     int
-}
-
-// Upstream is the connections to endpoints.
-type Upstream struct {
-	ConnectTimeout time.Duration
-	// MaxConnections is for one endpoint (Envoy: max_connections). Requests that find
-	// no connection wait: see [Queue]. HTTP/2 requests with trailers have connections of
-	// their own, up to a quarter as many in addition.
-	MaxConnections int
-	IdleTimeout    time.Duration
-	// TLS is for instances of the protocols https and h2. Upstreams that are URLs
-	// use its CAFile alone, in addition to the system's roots.
-	TLS UpstreamTLS
-}
-
-// Shutdown is what SIGTERM begins.
+// Shutdown configures the graceful stop.
 type Shutdown struct {
-	// Delay is how long clients are served while /readyz fails: load balancers stop using
-	// the edge in that time. (Caddy: shutdown_delay, default 0.)
-	Delay time.Duration
-	// DrainTimeout is for requests that are in flight after that.
+	Delay        time.Duration // Caddy: shutdown_delay, which defaults to 0
 	DrainTimeout time.Duration
 }
 
-// DefaultBootstrap has every default; ID, Zone and Documents are left to set.
-func DefaultBootstrap() *Bootstrap {
-	listener := defaultListener()
-	listener.Name, listener.Address = mainListener, ":8081"
-	return &Bootstrap{
-		DataDir: "/var/lib/grayfed",
-		Reach:   ReachDirect,
-		Listen: Listen{
-			Listener: listener,
-			Timeouts: ListenTimeouts{
-				ReadHeader: 10 * time.Second, Body: 30 * time.Second,
-				Idle: 75 * time.Second, Write: 30 * time.Second,
-			},
-			Limits: Limits{MaxHeaderBytes: 64 << 10, MaxHeaders: 100, MinBodyRate: 240},
-		},
-		Admin: Admin{Address: "127.0.0.1:9081"},
-		Etcd: Etcd{
-			Endpoints:           []string{"http://127.0.0.1:2379"},
-			Prefix:              "/grayfed/",
-			DialTimeout:         2 * time.Second,
-			CompactionRetention: 5 * time.Minute,
-		},
-		Gossip: Gossip{
-			Bind:                   "127.0.0.1:7946",
-			ProbeInterval:          200 * time.Millisecond,
-			ProbeTimeout:           100 * time.Millisecond,
-			SuspicionMultiplier:    3,
-			SuspicionMaxMultiplier: 2,
-			GossipInterval:         50 * time.Millisecond,
-		},
-		Registration: Registration{MaxInstancesPerService: 20_000, OrphanTTL: 24 * time.Hour},
-		Log:          Log{Level: "info", Format: "json", Access: true, AccessQueue: 8192},
-		Health: Health{
-			Probe: Probe{Interval: time.Second, Timeout: 2 * time.Second, UnhealthyThreshold: 3},
-			OutlierDetection: OutlierDetection{
-				ConnectFailures: 3, GatewayFailures: 5,
-				FailurePercentage: 15, RequestVolume: 50,
-			},
-			PanicThreshold: 50,
-		},
-		Upstream: Upstream{ConnectTimeout: 250 * time.Millisecond, MaxConnections: 1024, IdleTimeout: time.Minute},
-		Shutdown: Shutdown{Delay: 10 * time.Second, DrainTimeout: 30 * time.Second},
-	}
+func (s *Shutdown) decode(o *object) {
+	o.duration("delay", &s.Delay, 0, time.Hour).or(10 * time.Second).
+		doc("How long clients are still served while /readyz fails, so that load balancers can notice; the default is enough for three checks 3 s apart.")
+	o.duration("drain_timeout", &s.DrainTimeout, 0, time.Hour).or(30 * time.Second).doc("How long requests in flight may take after the delay before they are cut.")
 }
 
-// privateRanges are RFC 1918 and RFC 4193.
-func privateRanges() []netip.Prefix {
-	return []netip.Prefix{
-		netip.MustParsePrefix("10.0.0.0/8"),
-		netip.MustParsePrefix("172.16.0.0/12"),
-		netip.MustParsePrefix("192.168.0.0/16"),
-		netip.MustParsePrefix("fc00::/7"),
-	}
+// TLSFiles holds the paths of PEM files.
+type TLSFiles struct {
+	CAFile   string // verifies the other side; empty means the system's roots
+	CertFile string
+	KeyFile  string
 }
 
-// complete fills in the defaults that depend on other settings.
-func (p *Bootstrap) complete() {
-	if p.Registration.AllowedCIDRs == nil {
-		p.Registration.AllowedCIDRs = privateRanges()
-		if addressOnLoopback(p.Admin.Address) {
-			p.Registration.AllowedCIDRs = append(p.Registration.AllowedCIDRs,
-				netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"))
-		}
-		p.derive("registration.allowed_cidrs", texts(p.Registration.AllowedCIDRs), "admin.address")
-	}
-	if p.Gossip.Advertise == "" {
-		p.Gossip.Advertise = p.Gossip.Bind
-		p.derive("gossip.advertise", p.Gossip.Advertise, "gossip.bind")
+const (
+	certMeaning = "PEM file with the certificate and its chain; reloaded when it changes."
+	keyMeaning  = "PEM file with the certificate's private key."
+)
+
+func (t *TLSFiles) decode(o *object) {
+	o.file("ca_file", &t.CAFile).otherwise("the system's CAs").doc("PEM file with the CAs that sign the other side's certificate.")
+	o.file("cert_file", &t.CertFile).doc("PEM file with this edge's client certificate.")
+	o.file("key_file", &t.KeyFile).doc(keyMeaning)
+}
+
+func (t *TLSFiles) validate(e *federation.FieldErrors, field string) {
+	switch {
+	case t.CertFile != "" && t.KeyFile == "":
+		e.Add(field, "cert_file without key_file", "both or neither")
+	case t.KeyFile != "" && t.CertFile == "":
+		e.Add(field, "key_file without cert_file", "both or neither")
 	}
 }

@@ -88,7 +88,7 @@ func TestEverySettingIsRead(t *testing.T) {
 		},
 		ZoneOrder: []string{"az2", "az3"},
 		Reach:     config.ReachGateway,
-		Zones:     []config.Zone{{Name: "az2", Reach: config.ReachDirect}},
+		ZoneReach: map[string]string{"az2": config.ReachDirect},
 		Peer: config.Peer{Address: "10.0.0.5:7443", Advertise: "edge-1.example.com:7443", TLS: config.TLSFiles{
 			CAFile: in("peers.pem"), CertFile: in("peer.crt"), KeyFile: in("peer.key"),
 		}},

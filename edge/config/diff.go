@@ -2,7 +2,16 @@ package config
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
+
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/edge/route"
 )
 
 // Ref names a document.
@@ -18,45 +27,89 @@ func compareRefs(a, b Ref) int {
 	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 }
 
-// Changes is what differs between two sets; each list is sorted by kind and
-// name.
+// Changes lists the documents that differ between two sets, sorted by kind and name.
 type Changes struct {
 	Added   []Ref `json:"added,omitempty"`
 	Changed []Ref `json:"changed,omitempty"`
 	Removed []Ref `json:"removed,omitempty"`
 }
 
-// Empty reports whether the sets have the same content.
-func (c Changes) Empty() bool { return len(c.Added)+len(c.Changed)+len(c.Removed) == 0 }
-
-// Diff says what became of the documents of older in newer; a nil set is
-// empty. A route whose upstream became another by a change elsewhere (a
-// service that is declared now) has changed.
-func Diff(older, newer *Documents) Changes {
-	var before, after map[Ref]string
-	if older != nil {
-		before = older.contents()
-	}
-	if newer != nil {
-		after = newer.contents()
-	}
-	var c Changes
-	for ref, text := range after {
-		old, had := before[ref]
-		switch {
-		case !had:
+// Diff compares two sets; a nil set is empty. A route also counts as changed if another
+// document changed its meaning, for example by declaring its upstream as a service.
+func Diff(older, newer *Documents) (c Changes) {
+	before, after := cmp.Or(older, &Documents{}).contents(), cmp.Or(newer, &Documents{}).contents()
+	for _, ref := range slices.SortedFunc(maps.Keys(after), compareRefs) {
+		if old, existed := before[ref]; !existed {
 			c.Added = append(c.Added, ref)
-		case old != text:
+		} else if old != after[ref] {
 			c.Changed = append(c.Changed, ref)
 		}
+		delete(before, ref)
 	}
-	for ref := range before {
-		if _, has := after[ref]; !has {
-			c.Removed = append(c.Removed, ref)
-		}
-	}
-	slices.SortFunc(c.Added, compareRefs)
-	slices.SortFunc(c.Changed, compareRefs)
-	slices.SortFunc(c.Removed, compareRefs)
+	c.Removed = slices.SortedFunc(maps.Keys(before), compareRefs)
 	return c
+}
+
+func (d *Documents) hash() string {
+	contents, sum := d.contents(), sha256.New()
+	for _, ref := range slices.SortedFunc(maps.Keys(contents), compareRefs) {
+		fmt.Fprintln(sum, ref, contents[ref])
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:16])
+}
+
+// contents returns each document as JSON that does not depend on how or where it was written.
+func (d *Documents) contents() map[Ref]string {
+	contents := make(map[Ref]string)
+	for _, r := range d.Routes {
+		m := r.canonicalMatchers()
+		r.Host, r.Methods, r.Headers, r.Query = m.Host, m.Methods, m.Headers, m.Query
+		r.Rewrite.Request, r.Rewrite.Response = canonicalHeaders(r.Rewrite.Request), canonicalHeaders(r.Rewrite.Response)
+		r.File, r.Line, r.Upstream.Text = "", 0, ""
+		contents[Ref{KindRoute, r.ID}] = encode(r)
+	}
+	for _, s := range d.Services {
+		contents[Ref{KindService, s.Name}] = encode([]any{s, d.Policies[s.Name]})
+	}
+	for _, r := range d.Releases {
+		contents[Ref{KindRelease, r.Name}] = encode(r)
+	}
+	return contents
+}
+
+// canonicalMatchers returns the fields that decide which requests the route gets.
+func (r *Route) canonicalMatchers() route.Route {
+	return route.Route{
+		Host: strings.ToLower(r.Host), Path: r.Path, Priority: r.Priority,
+		Methods: slices.Compact(slices.Sorted(slices.Values(r.Methods))),
+		Headers: canonicalList(r.Headers, func(m *route.Match) { m.Name = strings.ToLower(m.Name) }),
+		Query:   canonicalList(r.Query, func(*route.Match) {}),
+	}
+}
+
+// canonicalHeaders sorts the changes. Each name occurs only once, so their order has no effect.
+func canonicalHeaders(h rewrite.Headers) rewrite.Headers {
+	lower := func(h *rewrite.Header) { h.Name = strings.ToLower(h.Name) }
+	h.Set, h.Add = canonicalList(h.Set, lower), canonicalList(h.Add, lower)
+	h.Remove = canonicalList(h.Remove, func(name *string) { *name = strings.ToLower(*name) })
+	return h
+}
+
+// canonicalList returns a normalised and sorted copy of a list, or nil if it is empty.
+func canonicalList[T any](list []T, normalise func(*T)) (sorted []T) {
+	for _, item := range list {
+		normalise(&item)
+		sorted = append(sorted, item)
+	}
+	slices.SortFunc(sorted, func(a, b T) int { return cmp.Compare(encode(a), encode(b)) })
+	return sorted
+}
+
+// encode returns a value as JSON, with map keys sorted.
+func encode(value any) string {
+	text, err := json.Marshal(value)
+	if err != nil { // plain structs, maps and text always encode
+		return fmt.Sprintf("%+v", value)
+	}
+	return string(text)
 }

@@ -1,145 +1,206 @@
 package config
 
 import (
-	"github.com/grayfed/grayfed/edge/breaker"
-	"github.com/grayfed/grayfed/edge/filter/ratelimit"
-	"github.com/grayfed/grayfed/edge/filter/rewrite"
-	"github.com/grayfed/grayfed/edge/route"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
 	"github.com/grayfed/grayfed/federation"
 )
 
-// APIVersion is the schema of the documents.
+// APIVersion is the version of the documents' format.
 const APIVersion = "grayfed/v1"
 
-// Kind is what a document is about.
+// Kind is the type of a document.
 type Kind string
 
-// The kinds.
+// The kinds of documents.
 const (
 	KindRoute   Kind = "Route"
 	KindService Kind = "Service"
 	KindRelease Kind = "Release"
 )
 
-// Documents is one valid set, as a whole. It is immutable.
+// Documents is a valid set of documents. It is immutable.
 type Documents struct {
-	Routes   []Route               // sorted by id
-	Services []*federation.Service // sorted by name
-	Releases []*federation.Release // sorted by name
-	// Policies is what else a Service document says, by service name; an
-	// upstream that is a URL has [DefaultServicePolicy].
-	Policies map[string]ServicePolicy
-	// Hash identifies the content, 32 hexadecimal digits: the same content in
-	// other files, another order, or with other comments has the same hash.
-	Hash string
-	// Files are what was read, sorted by name.
-	Files []File
-	// Warnings are legal but probably not meant. Problem.Found says what was
-	// found, Problem.Allowed what would be better.
+	Routes   []Route                  // sorted by id
+	Services []*federation.Service    // sorted by name
+	Releases []*federation.Release    // sorted by name
+	Policies map[string]ServicePolicy // by service name; see [Documents.Policy]
+	// Hash identifies the content with 32 hexadecimal digits. It does not depend on file
+	// names, order or comments.
+	Hash  string
+	Files []File // the input, sorted by name
+	// Warnings are legal but probably unintended. Problem.Allowed says what would be better.
 	Warnings []Problem
 }
 
-// Route is a route and what happens on it.
-type Route struct {
-	// Route.Service is what answers: a service of the registry, or the name
-	// of Upstream.DNS.
-	route.Route
-	Upstream UpstreamRef
-	// RateLimit is nil for none.
-	RateLimit *ratelimit.Options
-	// Timeouts are complete: what the route does not say, its service does.
-	Timeouts Timeouts
-	Retries  Retries
-	// Hash is what [BalanceHash] goes by on this route; nil: what the service
-	// says.
-	Hash []HashKey
-	// Rewrite is what is changed of requests and responses; keys: rewrite,
-	// request_headers, response_headers.
-	Rewrite rewrite.Rule
-	// File and Line are where it was read; they are not part of the hash.
-	File string
-	Line int
+// File is a file's content, and the name under which its problems are reported.
+type File struct {
+	Name string `json:"name"`
+	Data []byte `json:"data"`
 }
 
-// UpstreamKind is where a route's endpoints come from.
-type UpstreamKind uint8
+// ParseDocuments reads a set of documents. One problem rejects the whole set. The error
+// is a [Problems].
+//
+// A file holds YAML documents separated by "---". Each is either a mapping with apiVersion,
+// kind, metadata and spec, or a list of such mappings and bare routes. A bare route is the
+// spec of a Route with its name in the key id.
+func ParseDocuments(files []File) (*Documents, error) { return parseDocuments(files, nil) }
 
-// The kinds of upstreams. The zero value is unknown.
-const (
-	UpstreamUnknown UpstreamKind = iota
-	// UpstreamService is a service of the registry.
-	UpstreamService
-	// UpstreamDNS is a URL whose host is resolved by DNS, or an IP address.
-	UpstreamDNS
-)
-
-// UpstreamRef is a route's upstream.
-type UpstreamRef struct {
-	Kind UpstreamKind
-	// Text is what the document says.
-	Text string
-	// Host (lower case, without brackets), Port and Protocol are set with
-	// UpstreamDNS; the service's name is then host:port, which no registered
-	// service can have.
-	Host     string
-	Port     uint16
-	Protocol federation.Protocol
+// parseDocuments is ParseDocuments with warnings about the files' folder.
+func parseDocuments(files []File, warnings []Problem) (*Documents, error) {
+	return (&setBuilder{set: Documents{Warnings: warnings}}).build(files)
 }
 
-// Balance is how one endpoint is picked.
-type Balance string
+// setBuilder reads a set of documents in two passes. The first finds each document's kind
+// and name. The second reads the specs, services first, so that the others can refer to them.
+type setBuilder struct {
+	mode
+	onRead func(*document) // optional; called after each spec
 
-// The balance policies.
-const (
-	// BalanceP2C is power of two choices by least load; the default.
-	BalanceP2C Balance = "p2c"
-	// BalanceWeighted is weighted round robin.
-	BalanceWeighted Balance = "weighted-round-robin"
-	// BalanceHash is consistent hashing.
-	BalanceHash Balance = "consistent-hash"
-)
-
-// ServicePolicy is how this edge treats a service's endpoints.
-type ServicePolicy struct {
-	Balance Balance
-	// Hash is what BalanceHash goes by: the first key that a request has. Requests
-	// without any go round in proportion to the weights.
-	Hash []HashKey
-	// HashBalanceFactor is the percentage of its share of the requests in flight an endpoint may
-	// have, plus 16, before its keys go to others; 0: no bound.
-	HashBalanceFactor int
-	// MaxRequestsPerEndpoint bounds what this edge has in flight to one endpoint; 0: only
-	// [Upstream.MaxConnections] does. Requests whose bodies are still on their way get
-	// half of it at most, except for gRPC.
-	MaxRequestsPerEndpoint int
-	// MaxRequestsPerService bounds what this edge has in flight to the whole service; 0:
-	// no bound. Requests whose bodies are still on their way get half of it at most.
-	MaxRequestsPerService int
-	Queue                 Queue
-	Breaker               *breaker.Options // nil: none
-	Timeouts              Timeouts         // of the service's routes that set none
+	set                Documents
+	problems, warnings Problems
+	pending            map[Kind][]*document
+	names              map[Ref]*key
+	count              int // of documents, including unreadable ones
+	services           map[string]*service
+	protocols          map[string]federation.Protocol // of URL upstreams, by host:port
+	matchers           map[string]*key                // names of routes, by what they match
 }
 
-// DefaultServicePolicy is what upstreams by URL get, and services whose document
-// says nothing else.
-func DefaultServicePolicy() ServicePolicy {
-	return ServicePolicy{Balance: BalanceP2C, Queue: defaultQueue(), Timeouts: defaultTimeouts()}
+// document is a document whose kind and name have been read.
+type document struct {
+	Ref
+	root, nameKey *key
+	spec          *object // nil if it is missing or not a mapping
 }
 
-// Policy returns the policy of a service, or of an upstream that is a URL.
-func (d *Documents) Policy(service string) ServicePolicy {
-	if p, ok := d.Policies[service]; ok {
-		return p
+func (b *setBuilder) build(files []File) (*Documents, error) {
+	b.pending, b.names, b.services = map[Kind][]*document{}, map[Ref]*key{}, map[string]*service{}
+	b.protocols, b.matchers, b.set.Policies = map[string]federation.Protocol{}, map[string]*key{}, map[string]ServicePolicy{}
+	for _, file := range files {
+		b.addFile(file)
 	}
-	return DefaultServicePolicy()
+	b.readSpecs(KindService, b.readService)
+	b.readSpecs(KindRelease, b.readRelease)
+	b.readSpecs(KindRoute, b.readRoute)
+	if err := b.problems.sorted(); err != nil {
+		return nil, err
+	}
+	d := b.set
+	slices.SortFunc(d.Routes, func(a, b Route) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(d.Services, func(a, b *federation.Service) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(d.Releases, func(a, b *federation.Release) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(b.warnings, comparePositions)
+	d.Files = slices.SortedFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
+	d.Warnings, d.Hash = slices.Concat(d.Warnings, b.warnings), d.hash()
+	return &d, nil
 }
 
-// RouteTable are the routes as the matcher takes them; a match's index is an
-// index into Routes.
-func (d *Documents) RouteTable() []route.Route {
-	routes := make([]route.Route, len(d.Routes))
-	for i := range d.Routes {
-		routes[i] = d.Routes[i].Route
+func (b *setBuilder) addFile(file File) {
+	roots, problems := parseYAML(file)
+	b.problems.add(problems...)
+	b.count += len(problems)
+	// An editor that truncates a file before writing it must not remove its documents.
+	if len(roots)+len(problems) == 0 {
+		b.problems.add(Problem{File: file.Name, Found: "no document", Allowed: atLeastOneDocument})
 	}
-	return routes
+	for _, root := range roots {
+		if root = resolve(root); root.Kind != yaml.SequenceNode {
+			b.addDocument(b.root(file.Name, "", root, &b.problems))
+			continue
+		}
+		for i, item := range root.Content {
+			b.addDocument(b.root(file.Name, itemField("", i), item, &b.problems))
+		}
+	}
+}
+
+func (b *setBuilder) addDocument(root *key) {
+	const allowed = "a document (apiVersion, kind, metadata, spec) or a list of routes"
+	b.count++
+	doc := &document{root: root}
+	switch o := root.open(); {
+	case o == nil:
+	case isDocument(root.node):
+		doc.decodeEnvelope(o)
+	case root.field != "": // in a list
+		doc.Kind, doc.spec, doc.nameKey = KindRoute, o, o.identifier("id", &doc.Name)
+	case isBootstrap(root.node):
+		root.reject("the settings of edge.yaml", allowed)
+	default:
+		root.reject("a mapping without apiVersion and kind", allowed)
+	}
+	if doc.spec == nil || doc.Kind == "" {
+		return
+	}
+	b.pending[doc.Kind] = append(b.pending[doc.Kind], doc)
+	if first := b.names[doc.Ref]; first != nil {
+		doc.nameKey.reject(fmt.Sprintf("%s %s again", doc.Kind, federation.Quote(doc.Name)), "one (first at "+first.location()+")")
+	} else if doc.Name != "" {
+		b.names[doc.Ref] = doc.nameKey
+	}
+}
+
+// isDocument distinguishes a document from a bare route.
+func isDocument(n *yaml.Node) bool { return hasAnyKey(n, "apiVersion", "kind") }
+
+// isBootstrap distinguishes edge.yaml from documents.
+func isBootstrap(n *yaml.Node) bool {
+	return !isDocument(n) && hasAnyKey(n, "zone", "documents", "listen", "admin", "etcd", "gossip")
+}
+
+var nameMeanings = map[Kind]string{
+	KindRoute:   "Names the route; unique in a set of documents.",
+	KindService: "Names the service, as its instances register.",
+	KindRelease: "Names the release: the value of x-release-tag that selects it.",
+}
+
+// decodeEnvelope reads everything except the content of spec.
+func (doc *document) decodeEnvelope(o *object) {
+	o.choice("apiVersion", new(string), APIVersion).required(APIVersion).doc("The version of the document's format.")
+	kinds := []string{string(KindRoute), string(KindService), string(KindRelease)}
+	o.choice("kind", (*string)(&doc.Kind), kinds...).required(oneOf(kinds)).doc("The type of the document.")
+	doc.nameKey = o.key // until there is a name
+	o.optional("metadata", "Holds the document's name.", func(o *object) {
+		doc.nameKey = o.identifier("name", &doc.Name).doc(nameMeanings[doc.Kind])
+		o.planned("labels", "annotations", "namespace")
+	}).required("a mapping with name")
+	spec := o.declare("spec", form{is: aMapping}).doc("The content of the document.")
+	if doc.Kind == KindService || spec.required("a mapping").node != nil {
+		doc.spec = spec.open()
+	}
+	o.d.rejected[join(spec.field, "id")] = true // Route.Validate must not report the name again
+	o.planned("status")
+	o.rejectUnknown()
+}
+
+func (b *setBuilder) readSpecs(kind Kind, read func(*document)) {
+	for i, doc := range b.pending[kind] {
+		read(doc)
+		doc.spec.rejectUnknown()
+		if b.onRead != nil {
+			b.onRead(doc)
+		}
+		b.pending[kind][i] = nil // the keys take far more memory than the result
+	}
+}
+
+// warn reports something that is legal but probably unintended.
+func (b *setBuilder) warn(k *key, found, better string) {
+	b.warnings.add(k.d.problem(k.position(), k.field, found, better))
+}
+
+// rejectUndeclared reports a service that no document declares, and suggests similar names.
+// It reports nothing if a document without a readable name could be the missing one.
+func (b *setBuilder) rejectUndeclared(k *key, name, allowed string) {
+	if k.accepted() && len(b.names) == b.count && len(b.problems) < maxProblems {
+		similar := federation.Similar(name, slices.Collect(maps.Keys(b.services)))
+		k.reject("service "+federation.Quote(name)+", which no document declares", suggest(similar, allowed))
+	}
 }

@@ -53,7 +53,7 @@ func TestBareListMeansWhatItSays(t *testing.T) {
 	if len(documents.Warnings) > 0 {
 		t.Errorf("warnings: %v", documents.Warnings)
 	}
-	if _, err := route.NewTable(documents.RouteTable()); err != nil {
+	if _, err := newTable(documents); err != nil {
 		t.Error(err)
 	}
 }
@@ -192,7 +192,7 @@ func TestHashDependsOnContentAlone(t *testing.T) {
 		if same.Hash != base.Hash {
 			t.Errorf("%s: another hash for the same content", name)
 		}
-		if changes := config.Diff(base, same); !changes.Empty() {
+		if changes := config.Diff(base, same); !reflect.DeepEqual(changes, config.Changes{}) {
 			t.Errorf("%s: %+v", name, changes)
 		}
 	}
@@ -254,7 +254,7 @@ func TestHashDependsOnContentAlone(t *testing.T) {
 			t.Errorf("%s has the hash of %s", change.to, other)
 		}
 		seen[changed.Hash] = change.to
-		if config.Diff(base, changed).Empty() {
+		if reflect.DeepEqual(config.Diff(base, changed), config.Changes{}) {
 			t.Errorf("%s is no difference", change.to)
 		}
 	}
@@ -361,10 +361,18 @@ func TestUnreadablePaths(t *testing.T) {
 
 // TestDocumentsAreNotSettings and the other way round.
 func TestDocumentsAreNotSettings(t *testing.T) {
-	if _, err := config.ReadDocuments("testdata/accepted/edge.yaml"); err == nil || !strings.Contains(err.Error(), "found process settings") {
+	if _, err := config.ReadDocuments("testdata/accepted/edge.yaml"); err == nil || !strings.Contains(err.Error(), "found the settings of edge.yaml") {
 		t.Errorf("settings as documents: %v", err)
 	}
 	if _, err := config.LoadBootstrap("testdata/accepted/bare-list.yaml"); err == nil || !strings.Contains(err.Error(), "found a list, allowed a mapping") {
 		t.Errorf("documents as settings: %v", err)
 	}
+}
+
+func newTable(documents *config.Documents) (*route.Table, error) {
+	var routes []route.Route
+	for _, r := range documents.Routes {
+		routes = append(routes, r.Route)
+	}
+	return route.NewTable(routes)
 }

@@ -1,9 +1,7 @@
 package config
 
 import (
-	"errors"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,138 +11,96 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// origin is what was put into a value of edge.yaml.
+// origin records what was substituted into a value of edge.yaml.
 type origin struct {
-	variables []string // names of environment variables
-	files     []string // whose content is secret
+	variables []string // environment variables
+	files     []string // their content is secret
+	failed    bool     // the value could not be expanded
 }
 
 const expansionRule = "${NAME}, ${NAME:-default} or ${file:/path}; $$ is a dollar sign"
 
-var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+var (
+	referencePattern = regexp.MustCompile(`\$\$|\$\{[^}]*\}?`)
+	variablePattern  = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+)
 
-// expand replaces ${NAME}, ${NAME:-default} and ${file:/path} in the values below a
-// node. It works on values and not on text, so that nothing in a variable or a file
-// can be taken for YAML. A value gets its type again: "port: ${PORT}" is a number.
+// expand replaces ${NAME}, ${NAME:-default} and ${file:/path} in the values below a node. It
+// works on parsed values, so the content of a variable or file is never interpreted as YAML.
+// An alias is expanded where its anchor is.
 //
-// A value that cannot be expanded counts as absent. It goes to missing if it may be
-// another one where the edge runs, and is a problem if it is written wrongly.
+// A value that cannot be expanded counts as absent. A malformed reference is a problem. A
+// variable or file that may exist where the edge runs is added to missing.
 func (d *decoder) expand(n *yaml.Node, field string, missing *Problems) {
-	switch n.Kind {
-	case yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			d.expand(n.Content[i+1], join(field, n.Content[i].Value), missing)
+	for i, child := range n.Content {
+		if n.Kind == yaml.SequenceNode {
+			d.expand(child, itemField(field, i), missing)
+		} else if i%2 == 1 {
+			d.expand(child, join(field, n.Content[i-1].Value), missing)
 		}
-	case yaml.SequenceNode:
-		for i, item := range n.Content {
-			d.expand(item, itemField(field, i), missing)
+	}
+	if n.Kind != yaml.ScalarNode || !strings.Contains(n.Value, "$") {
+		return
+	}
+	var from origin
+	var problem *Problem
+	n.Value = referencePattern.ReplaceAllStringFunc(n.Value, func(reference string) (value string) {
+		if problem == nil {
+			value, problem = d.lookUp(reference, &from)
 		}
-	case yaml.ScalarNode:
-		if !strings.Contains(n.Value, "$") {
-			return
+		return value
+	})
+	if problem != nil {
+		if problem.Allowed == expansionRule {
+			missing = d.problems
 		}
-		var from origin
-		text, problem := d.expandText(n.Value, &from)
-		if problem != nil {
-			problem.File, problem.Line, problem.Column, problem.Field = d.file, n.Line, n.Column, field
-			if problem.Allowed == expansionRule {
-				missing = d.problems
-			}
-			missing.add(*problem)
-			if d.unset == nil {
-				d.unset = make(map[*yaml.Node]bool)
-			}
-			d.unset[n], d.refused[field] = true, true
-			n.Value, n.Tag, n.Style = "", "!!null", 0
-			return
-		}
-		if d.origins == nil {
-			d.origins = make(map[*yaml.Node]origin)
-		}
-		d.origins[n] = from
-		n.Value = text
-		// Within [] and {} YAML wants quotes around it, which make no text of a number.
-		tag := (&yaml.Node{Kind: yaml.ScalarNode, Value: text}).ShortTag()
-		if n.Style == 0 || n.Style&yaml.TaggedStyle == 0 && slices.Contains([]string{"!!int", "!!float", "!!bool"}, tag) {
-			n.Tag = tag
-		}
-	default: // an alias is expanded where it was defined
+		missing.add(d.problem(n, field, problem.Found, problem.Allowed))
+		d.origins[n], d.rejected[field] = origin{failed: true}, true
+		n.Value, n.Tag, n.Style = "", "!!null", 0
+		return
+	}
+	d.origins[n] = from
+	// The type is determined again: "port: ${PORT}" is a number. Within [] and {}, YAML
+	// requires quotes around a reference, so quotes do not turn a number into a text.
+	tag := (&yaml.Node{Kind: yaml.ScalarNode, Value: n.Value}).ShortTag()
+	if n.Style == 0 || n.Style&yaml.TaggedStyle == 0 && slices.Contains([]string{"!!int", "!!float", "!!bool"}, tag) {
+		n.Tag = tag
 	}
 }
 
-func (d *decoder) expandText(text string, from *origin) (string, *Problem) {
-	var out strings.Builder
-	for {
-		before, after, found := strings.Cut(text, "$")
-		out.WriteString(before)
-		switch {
-		case !found:
-			return out.String(), nil
-		case strings.HasPrefix(after, "$"):
-			out.WriteByte('$')
-			text = after[1:]
-			continue
-		case !strings.HasPrefix(after, "{"):
-			out.WriteByte('$')
-			text = after
-			continue
-		}
-		inner, rest, closed := strings.Cut(after[1:], "}")
-		if !closed {
-			return "", &Problem{Found: federation.Quote("$"+after) + " without }", Allowed: expansionRule}
-		}
-		value, problem := d.lookUp(inner, from)
-		if problem != nil {
-			return "", problem
-		}
-		out.WriteString(value)
-		text = rest
-	}
-}
-
-// lookUp returns what stands for the text between the braces.
-func (d *decoder) lookUp(inner string, from *origin) (string, *Problem) {
-	if path, isFile := strings.CutPrefix(inner, "file:"); isFile {
-		if !filepath.IsAbs(path) {
-			path = filepath.Join(filepath.Dir(d.file), path)
-		}
-		content, err := readSecret(path)
-		if err != nil {
-			return "", &Problem{Found: "${" + inner + "}: " + reason(err), Allowed: "a readable file"}
-		}
-		from.files = append(from.files, path)
-		return content, nil
-	}
-	name, otherwise, hasDefault := strings.Cut(inner, ":-")
-	if !variableName.MatchString(name) || strings.Contains(otherwise, "${") {
-		return "", &Problem{Found: federation.Quote("${" + inner + "}"), Allowed: expansionRule}
-	}
+// lookUp returns the replacement for a match of referencePattern.
+func (d *decoder) lookUp(reference string, from *origin) (string, *Problem) {
+	inner, closed := strings.CutSuffix(reference[2:], "}")
+	path, isFile := strings.CutPrefix(inner, "file:")
+	name, fallback, hasFallback := strings.Cut(inner, ":-")
 	value, set := os.LookupEnv(name)
 	switch {
-	case hasDefault && value == "":
-		return otherwise, nil
+	case reference == "$$":
+		return "$", nil
+	case !closed:
+		return "", &Problem{Found: federation.Quote(reference) + " without }", Allowed: expansionRule}
+	case isFile:
+		from.files = append(from.files, d.resolvePath(path))
+		return readSecret(reference, d.resolvePath(path))
+	case !variablePattern.MatchString(name) || strings.Contains(fallback, "${"):
+		return "", &Problem{Found: federation.Quote(reference), Allowed: expansionRule}
+	case hasFallback && value == "":
+		return fallback, nil
 	case !set:
-		return "", &Problem{
-			Found:   "${" + name + "}, an environment variable that is not set",
-			Allowed: "one that is set, or ${" + name + ":-default}",
-		}
+		return "", &Problem{Found: reference + ", an environment variable that is not set", Allowed: "one that is set, or ${" + name + ":-default}"}
 	}
 	from.variables = append(from.variables, name)
 	return value, nil
 }
 
-// readSecret returns a file's content without the line's end behind it.
-func readSecret(path string) (string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return "", err
+// readSecret returns a file's content without trailing newlines.
+func readSecret(reference, path string) (string, *Problem) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // a pipe could block the edge's start
+		return "", &Problem{Found: reference + ": not a regular file", Allowed: "a readable file"}
 	}
-	if !info.Mode().IsRegular() { // a pipe could keep the edge from starting
-		return "", errors.New("not a regular file")
-	}
-	data, problem := readFile(path)
-	if problem != nil {
-		return "", errors.New(problem.Found)
+	data, problems := readFile(path)
+	if problems != nil {
+		return "", &Problem{Found: reference + ": " + problems[0].Found, Allowed: "a readable file"}
 	}
 	return strings.TrimRight(string(data), "\r\n"), nil
 }

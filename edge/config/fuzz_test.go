@@ -40,7 +40,7 @@ func FuzzDocuments(f *testing.F) {
 			}
 			return
 		}
-		if _, err := route.NewTable(documents.RouteTable()); err != nil {
+		if _, err := newTable(documents); err != nil {
 			t.Fatalf("accepted, but: %v", err)
 		}
 		if got, want := len(documents.Settings()), len(documents.Routes)+len(documents.Services)+len(documents.Releases); got != want {

@@ -10,22 +10,19 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// lastGoodSchema is the form of the file. It changes only when older versions
-// can no longer read what is written; fields may be added without.
+// lastGoodSchema is the version of the file format. It changes only when older versions can
+// no longer read the file; adding a field does not change it.
 const lastGoodSchema = 1
 
 // LastGood is the last set of documents that an edge has applied. An edge whose
 // documents are invalid, unreadable or missing when it starts uses it instead.
 type LastGood struct {
 	Documents *Documents
-	// Source is the path that the documents were read from.
-	Source string
-	// Applied is when the edge applied them.
-	Applied time.Time
+	Source    string // the path that the documents were read from
+	Applied   time.Time
 }
 
-// lastGoodFile is the content of the file. It has the documents as they were
-// written, so that each version reads them by its own rules.
+// lastGoodFile holds the documents as they were written, so that each version decodes them itself.
 type lastGoodFile struct {
 	Schema  int       `json:"schema"`
 	Source  string    `json:"source"`
@@ -53,16 +50,12 @@ func ReadLastGood(path string) (*LastGood, error) {
 	}
 	var saved lastGoodFile
 	if err := json.Unmarshal(data, &saved); err != nil {
-		return nil, fmt.Errorf("not as an edge writes it: %w", err)
+		return nil, fmt.Errorf("the file is damaged: %w", err)
 	}
 	if saved.Schema != lastGoodSchema {
 		return nil, fmt.Errorf("written by another version of grayfed: schema %d, this version reads %d", saved.Schema, lastGoodSchema)
 	}
-	documents, err := parseWith(func(file string, problems *Problems) *decoder {
-		d := newDecoder(file, problems)
-		d.acceptOldNames = true
-		return d
-	}, saved.Files, nil)
+	documents, err := (&setBuilder{mode: mode{acceptOldNames: true}}).build(saved.Files)
 	if err != nil {
 		return nil, err
 	}

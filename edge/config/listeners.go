@@ -3,179 +3,210 @@ package config
 import (
 	"net/netip"
 	"slices"
-
-	"go.yaml.in/yaml/v3"
+	"strings"
+	"time"
 
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Listener is an address that clients connect to. Name and Address are required in
-// listeners.
-type Listener struct {
-	Name           string // that of listen is "listen"
-	Address        string // port 0 takes a free one
-	MaxConnections int
-	HTTP2          bool
-	// TLS is nil on a cleartext listener.
-	TLS *ListenTLS
-	// ProxyFrom are the peers that begin connections with a PROXY protocol header;
-	// others are refused then. Nil: no header is read. Key: proxy_protocol.from.
-	ProxyFrom []netip.Prefix
-	// RedirectHTTPS is the port of HTTPS that every request is sent to with a 308;
-	// 0: requests are served.
-	RedirectHTTPS int
+// Listen holds the main data listener and the settings that all data listeners share.
+type Listen struct {
+	Listener
+	Timeouts ListenTimeouts
+	Limits   Limits
 }
 
-// ListenTLS ends TLS.
+// ListenTimeouts limit how long a slow client can hold resources.
+type ListenTimeouts struct {
+	ReadHeader time.Duration
+	// Body is a budget: every [Limits.MinBodyRate] bytes give one second back. When it is
+	// used up, the request gets 408. (nginx: 60 s between two reads, without a rate.)
+	Body  time.Duration
+	Idle  time.Duration
+	Write time.Duration
+}
+
+// Limits apply to requests. The length of a body has no limit.
+type Limits struct {
+	MaxHeaderBytes int // Envoy: 60 KiB
+	MaxHeaders     int // the default is Envoy's
+	MinBodyRate    int // bytes per second while the edge waits, as in Kestrel (Apache: 500)
+}
+
+func (l *Listen) decode(o *object) {
+	l.Name, l.Address = "listen", ":8081"
+	l.Listener.decode(o)
+	o.section("timeouts", "How long the edge waits for a slow client, on all listeners.", func(o *object) {
+		o.duration("read_header", &l.Timeouts.ReadHeader, 10*ms, day).or(10 * time.Second).
+			doc("From the first byte of a request to the end of its headers; also applies to the PROXY header and the TLS handshake.")
+		o.duration("body", &l.Timeouts.Body, 10*ms, day).or(30 * time.Second).
+			doc("Total wait for a request's body before the response begins; every limits.min_body_rate bytes give one second back.")
+		o.duration("idle", &l.Timeouts.Idle, 10*ms, day).or(75 * time.Second).doc("How long an idle connection is kept open.")
+		o.duration("write", &l.Timeouts.Write, 10*ms, day).or(30 * time.Second).doc("How long a client may take to accept the next part of a response.")
+	})
+	o.section("limits", "How large a request's headers may be and how slowly its body may arrive, on all listeners.", func(o *object) {
+		o.integer("max_header_bytes", &l.Limits.MaxHeaderBytes, 1024, 1<<20).or(64 << 10).doc("Maximum size of the request line and headers together.")
+		o.integer("max_headers", &l.Limits.MaxHeaders, 8, 1000).or(100).doc("Maximum number of headers in a request.")
+		o.integer("min_body_rate", &l.Limits.MinBodyRate, 0, 1_000_000).or(240).
+			doc("Minimum rate of a request's body in bytes per second; 0 means no limit, and gRPC and tunnels have none.")
+		o.planned("body_bytes")
+	})
+}
+
+// Listener is an address that clients connect to.
+type Listener struct {
+	Name           string // "listen" for the main listener
+	Address        string // port 0 picks a free port
+	MaxConnections int
+	HTTP2          bool
+	TLS            *ListenTLS     // nil for cleartext
+	ProxyFrom      []netip.Prefix // proxy_protocol.from; nil without the PROXY protocol
+	RedirectHTTPS  int            // the port to redirect to; 0 serves requests
+}
+
+// DataListeners returns all listeners for clients, the main one first.
+func (b *Bootstrap) DataListeners() []Listener {
+	return append([]Listener{b.Listen.Listener}, b.Listeners...)
+}
+
+// decodeNamed reads an item of listeners.
+func (l *Listener) decodeNamed(o *object) {
+	o.identifier("name", &l.Name).doc("Names the listener in metrics and logs; the main listener is called listen.")
+	l.decode(o)
+	o.child("address").required(listenRule)
+}
+
+func (l *Listener) decode(o *object) {
+	o.text("address", &l.Address).doc("Address to listen on: ip:port, localhost:port, or :port for all interfaces.")
+	o.integer("max_connections", &l.MaxConnections, 1, 1_000_000).or(50_000).doc("Maximum number of concurrent client connections.")
+	o.flag("http2", &l.HTTP2).or(true).doc("Allows HTTP/2; without TLS, clients need prior knowledge.")
+	o.optional("tls", "Terminates TLS (1.2 and 1.3).", intoNew(&l.TLS, (*ListenTLS).decode))
+	o.optional("proxy_protocol", "Connections begin with a PROXY protocol header (v1 or v2) that names the client.", func(o *object) {
+		o.networks("from", &l.ProxyFrom).required("the networks of the proxies").
+			notEmpty("no network", "at least one; remove proxy_protocol to turn it off").
+			doc("Networks of the proxies that send the header; other peers are rejected.")
+	})
+	read(o, "redirect_https", &l.RedirectHTTPS, form{is: anInteger, least: 1, most: maxPort, words: []string{"true", "false"}}, parseRedirect).
+		doc("Answers every request with a redirect (308) to HTTPS on the same host: true for port 443, or the port.")
+}
+
+func parseRedirect(k *key, f form) (int, bool) {
+	on, isBoolean := booleans[k.node.Value]
+	switch {
+	case on:
+		return 443, true
+	case k.node.Tag == "!!int":
+		return parseInteger(k, f)
+	}
+	return 0, k.expect(isBoolean, "true, false or the port of HTTPS")
+}
+
+// ListenTLS configures TLS termination.
 type ListenTLS struct {
-	// Certificates are chosen by the name that the client asks for; the first is for
-	// clients that ask for none or an unknown one.
 	Certificates []Certificate
-	ClientCAFile string // goes with a ClientAuth that asks for certificates
+	ClientCAFile string
 	ClientAuth   string
 }
 
-// Certificate names the PEM files of a certificate, with its chain behind it,
-// and of its key.
+// Certificate holds the paths of a certificate chain and its key, both in PEM.
 type Certificate struct {
 	CertFile string
 	KeyFile  string
 }
 
-// UpstreamTLS is how instances that speak TLS are verified.
-type UpstreamTLS struct {
-	TLSFiles
-	ServerName string // empty: the host of the instance's address
-}
-
-const (
-	mainListener = "listen"
-	portOfHTTPS  = 443
-	maxPort      = 65535
-)
-
-func defaultListener() Listener { return Listener{MaxConnections: 50_000, HTTP2: true} }
-
-// DataListeners are all listeners for clients, that of listen first.
-func (p *Bootstrap) DataListeners() []Listener {
-	return append([]Listener{p.Listen.Listener}, p.Listeners...)
-}
-
-// listeners reads the further listeners.
-func (p *Bootstrap) listeners(o *object) {
-	o.list("listeners", maxList, "Further listeners for clients, with the timeouts and limits of listen.", func(o *object) {
-		l := defaultListener()
-		o.require("name", nameRule)
-		o.text("name", &l.Name, "Names the listener in metrics and logs; listen is called listen.")
-		o.require("address", listenRule)
-		l.decode(o)
-		o.end()
-		p.Listeners = append(p.Listeners, l)
-	})
-}
-
-// decode reads what listen and listeners have in common.
-func (l *Listener) decode(o *object) {
-	o.text("address", &l.Address, "Where clients connect to: ip:port, localhost:port, or :port for every address.")
-	o.integer("max_connections", &l.MaxConnections, 1, 1_000_000, "Most connections of clients at a time.")
-	o.flag("http2", &l.HTTP2, "Clients may use HTTP/2; without TLS those that begin with it (prior knowledge).")
-	o.optional("tls", "Makes it a TLS listener (1.2 and 1.3).", func(o *object) {
-		l.TLS = &ListenTLS{ClientAuth: "none"}
-		l.TLS.decode(o)
-	})
-	o.optional("proxy_protocol", "Connections begin with a PROXY protocol header (v1 or v2) that names the client.", func(o *object) {
-		o.require("from", "the networks of the proxies")
-		o.prefixes("from", &l.ProxyFrom, "Networks of the proxies that send the header; other peers are refused.")
-		if n := o.get("from"); n != nil && n.Kind == yaml.SequenceNode && len(n.Content) == 0 {
-			o.d.problem(n, o.path("from"), "no network", "at least one; no proxy_protocol where there is no header")
-		}
-		o.end()
-	})
-	if n := o.get("redirect_https"); n != nil {
-		l.RedirectHTTPS = o.d.redirect(n, o.path("redirect_https"))
-	}
-	o.visit("redirect_https", "Answers every request with a redirect (308) to HTTPS on this host: true for port 443, or the port.",
-		form{is: anInteger, least: 1, most: maxPort, words: []string{"true", "false"}}, &l.RedirectHTTPS)
-}
-
-func (d *decoder) redirect(n *yaml.Node, field string) int {
-	switch n.Value {
-	case "true", "on":
-		return portOfHTTPS
-	case "false", "off":
-		return 0
-	}
-	port := 0
-	if n.Tag != "!!int" {
-		d.wrong(n, field, "true, false or the port of HTTPS")
-		return 0
-	}
-	d.integer(n, field, &port, 1, maxPort)
-	return port
-}
-
 func (t *ListenTLS) decode(o *object) {
-	o.require("certificates", "at least one {cert_file, key_file}")
-	o.list("certificates", maxList, "Certificates by the name that a client asks for; the first is for all other clients.", func(o *object) {
-		var c Certificate
-		o.require("cert_file", "a PEM file")
-		o.file("cert_file", &c.CertFile, certMeaning)
-		o.require("key_file", "a PEM file")
-		o.file("key_file", &c.KeyFile, keyMeaning)
-		o.end()
-		t.Certificates = append(t.Certificates, c)
-	})
-	o.file("client_ca_file", &t.ClientCAFile, "PEM file with the authorities that sign clients' certificates; goes with client_auth.")
-	o.choice("client_auth", &t.ClientAuth, []string{"none", "request", "require"},
-		"Whether clients are asked for a certificate; request also accepts those without one.")
-	o.end()
+	const pem = "a PEM file"
+	mappings(o, "certificates", &t.Certificates, maxList, func(c *Certificate, o *object) {
+		o.file("cert_file", &c.CertFile).required(pem).notEmpty("nothing", pem).doc(certMeaning)
+		o.file("key_file", &c.KeyFile).required(pem).notEmpty("nothing", pem).doc(keyMeaning)
+		if slices.ContainsFunc(t.Certificates, func(other Certificate) bool { return other.CertFile == c.CertFile }) {
+			o.rejectField("cert_file", federation.Quote(c.CertFile)+" again", "each certificate once")
+		}
+	}).required("at least one {cert_file, key_file}").notEmpty("no certificate", "at least one").
+		doc("Certificates, chosen by the server name that a client asks for (SNI); the first is the default.")
+	o.file("client_ca_file", &t.ClientCAFile).doc("PEM file with the CAs that sign client certificates; requires client_auth.")
+	o.choice("client_auth", &t.ClientAuth, "none", "request", "require").or("none").
+		doc("Whether clients are asked for a certificate; request also accepts clients without one.")
 }
 
-// validateListeners is about what listeners say taken together; addresses are
-// judged with those of the other listeners of the process.
-func (p *Bootstrap) validateListeners(e *fieldErrors) {
-	p.Listen.validate(e, mainListener)
-	names := map[string]bool{mainListener: true}
-	for i := range p.Listeners {
-		l, field := &p.Listeners[i], itemField("listeners", i)
-		switch {
-		case !federation.ValidName(l.Name):
-			e.add(field+".name", federation.Quote(l.Name), nameRule)
-		case names[l.Name]:
-			e.add(field+".name", federation.Quote(l.Name)+" again", "a name of its own (listen is called listen)")
+// validateListeners checks the data listeners, and the addresses of all listeners.
+func (b *Bootstrap) validateListeners(e *federation.FieldErrors) {
+	taken := make(map[netip.AddrPort]string)
+	claim := func(field, address string, optional bool) {
+		switch parsed, ok := parseListenAddress(address); {
+		case address == "" && optional:
+		case !ok:
+			e.Add(field, federation.Quote(address), listenRule)
+		case taken[parsed] != "":
+			e.Add(field, federation.Quote(address), "an unused address ("+taken[parsed]+" has this one)")
+		case parsed.Port() != 0:
+			taken[parsed] = field
+		}
+	}
+	names := make(map[string]bool)
+	for i, l := range b.DataListeners() {
+		field := "listen"
+		if i > 0 {
+			field = itemField("listeners", i-1)
+		}
+		if names[l.Name] {
+			e.Add(field+".name", federation.Quote(l.Name)+" again", "a unique name (the main listener is called listen)")
 		}
 		names[l.Name] = true
-		l.validate(e, field)
+		claim(field+".address", l.Address, false)
+		if l.TLS != nil {
+			l.validateTLS(e, field)
+		}
+	}
+	claim("admin.address", b.Admin.Address, false)
+	claim("admin.health_address", b.Admin.HealthAddress, true)
+	claim("peer.address", b.Peer.Address, b.Peer == Peer{})
+	if b.DNS != nil {
+		claim("dns.address", b.DNS.Address, true)
 	}
 }
 
-func (l *Listener) validate(e *fieldErrors, field string) {
-	if l.TLS == nil {
-		return
-	}
+func (l *Listener) validateTLS(e *federation.FieldErrors, field string) {
 	if l.RedirectHTTPS != 0 {
-		e.add(field+".redirect_https", "a redirect to HTTPS under tls", "one of redirect_https and tls")
-	}
-	field += ".tls"
-	if len(l.TLS.Certificates) == 0 {
-		e.add(field+".certificates", "no certificate", "at least one")
-	}
-	for i, c := range l.TLS.Certificates {
-		same := func(other Certificate) bool { return other.CertFile == c.CertFile }
-		switch {
-		case c.CertFile == "":
-			e.add(itemField(field+".certificates", i)+".cert_file", "nothing", "a PEM file")
-		case slices.IndexFunc(l.TLS.Certificates, same) < i:
-			e.add(itemField(field+".certificates", i)+".cert_file", federation.Quote(c.CertFile)+" again", "each certificate once")
-		}
-		if c.KeyFile == "" {
-			e.add(itemField(field+".certificates", i)+".key_file", "nothing", "a PEM file")
-		}
+		e.Add(field+".redirect_https", "redirect_https on a TLS listener", "one of redirect_https and tls")
 	}
 	switch asks := l.TLS.ClientAuth == "request" || l.TLS.ClientAuth == "require"; {
 	case asks && l.TLS.ClientCAFile == "":
-		e.add(field+".client_auth", federation.Quote(l.TLS.ClientAuth)+" without client_ca_file", "both or neither")
+		e.Add(field+".tls.client_auth", federation.Quote(l.TLS.ClientAuth)+" without client_ca_file", "both or neither")
 	case !asks && l.TLS.ClientCAFile != "":
-		e.add(field+".client_ca_file", "authorities of certificates that nobody asks for", "client_auth: request or require with it")
+		e.Add(field+".tls.client_ca_file", "client_ca_file without client_auth", "both, with client_auth: request or require, or neither")
+	}
+}
+
+// Admin configures the HTTP API. An address other than loopback requires TLS and TokensFile.
+type Admin struct {
+	Address       string
+	TLS           TLSFiles // without CAFile
+	TokensFile    string
+	HealthAddress string
+}
+
+func (a *Admin) decode(o *object) {
+	o.text("address", &a.Address).or("127.0.0.1:9081").doc("Address of the HTTP API: ip:port, localhost:port or :port.")
+	o.section("tls", "The certificate of the HTTP API.", func(o *object) {
+		o.file("cert_file", &a.TLS.CertFile).doc(certMeaning)
+		o.file("key_file", &a.TLS.KeyFile).doc(keyMeaning)
+	})
+	o.file("tokens_file", &a.TokensFile).doc("File with a role and a bearer token on each line; the role is read, write, or register with a comma-separated list of services.")
+	o.text("health_address", &a.HealthAddress).doc("Extra listener without TLS and tokens that serves only /healthz, /readyz and /v1/failover/check.")
+}
+
+func (a *Admin) validate(e *federation.FieldErrors) {
+	a.TLS.validate(e, "admin.tls")
+	var missing []string
+	if a.TLS.CertFile == "" {
+		missing = append(missing, "admin.tls")
+	}
+	if a.TokensFile == "" {
+		missing = append(missing, "admin.tokens_file")
+	}
+	if len(missing) > 0 && !onLoopback(a.Address) {
+		e.Add("admin.address", federation.Quote(a.Address)+" without "+strings.Join(missing, " and "),
+			"a loopback address, or both admin.tls and admin.tokens_file")
 	}
 }

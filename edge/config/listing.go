@@ -1,8 +1,10 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,63 +14,67 @@ import (
 	"time"
 )
 
-// Bounds of a folder of documents.
+// These limits keep stray files from exhausting the edge's memory.
 const (
+	MaxFileSize  = 16 << 20
 	maxFiles     = 10_000
 	maxTotalSize = 128 << 20
-	// maxNames bounds the names that are looked at in each subfolder.
-	maxNames = 1000
+	maxNames     = 1000 // looked at in each subfolder
 )
 
-// orNone says how to remove all documents on purpose.
-const orNone = "; to have no documents at all, a file with []"
+const atLeastOneDocument = "at least one; to have no documents at all, a file with []"
 
-// listing is the state of a file or of a folder's documents, sorted by path. Behind
-// them are the subfolders that have documents, which are not read.
+// listing is the state of one file, or of a folder's document files sorted by path. They
+// are followed by the subfolders that contain documents, which are not read.
 type listing []fileState
 
-// fileState is what tells a changed file, links followed. A subfolder has its path
-// only: what changes in it must not count.
+// fileState changes when a file changes; links are followed. A subfolder has only its
+// path, so that changes inside it are ignored.
 type fileState struct {
 	subfolder bool
-
-	path     string
-	size     int64
-	modified int64 // Unix nanoseconds
-	inode    uint64
-	device   uint64
+	path      string
+	size      int64
+	modified  int64 // Unix nanoseconds
+	inode     uint64
+	device    uint64
 }
 
-// youngerThan reports whether a file was changed after the time.
-func (l listing) youngerThan(t time.Time) bool {
+func stateOf(path string, info fs.FileInfo) fileState {
+	state := fileState{path: path, size: info.Size(), modified: info.ModTime().UnixNano()}
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		state.inode, state.device = stat.Ino, uint64(stat.Dev) //nolint:unconvert // its type differs between systems
+	}
+	return state
+}
+
+func (l listing) modifiedAfter(t time.Time) bool {
 	return slices.ContainsFunc(l, func(f fileState) bool { return f.modified > t.UnixNano() })
 }
 
-// list looks at a file, or at the documents of a folder.
-func list(path string) (listing, *Problem) {
+// list returns the state of a file or folder. A listing without problems is never empty.
+func list(path string) (listing, Problems) {
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, &Problem{File: path, Found: missing(path, err), Allowed: "a file or folder"}
+		return nil, fileError(path, err, "a file or folder")
 	}
 	if !info.IsDir() {
 		return listing{stateOf(path, info)}, nil
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		return nil, &Problem{File: path, Found: reason(err), Allowed: "a readable folder"}
+		return nil, fileError(path, err, "a readable folder")
 	}
-	found, subfolders := listing{}, listing{}
+	var found, subfolders listing
 	var total int64
 	for _, entry := range entries {
-		document := documentName(entry.Name())
+		document := isDocumentName(entry.Name())
 		if !document && (hidden(entry.Name()) || entry.Type().IsRegular()) {
 			continue
 		}
 		name := filepath.Join(path, entry.Name())
-		info, err := os.Stat(name)
-		switch {
+		switch info, err := os.Stat(name); {
 		case err != nil && document:
-			return nil, &Problem{File: name, Found: missing(name, err), Allowed: "a readable file"}
+			return nil, fileError(name, err, "a readable file")
 		case err != nil:
 		case info.IsDir() && hasDocuments(name):
 			subfolders = append(subfolders, fileState{path: name, subfolder: true})
@@ -79,89 +85,83 @@ func list(path string) (listing, *Problem) {
 	}
 	// A folder that is not mounted, or not copied yet, must not remove everything.
 	if len(found) == 0 {
-		return nil, &Problem{File: path, Found: "no *.yaml, *.yml or *.json file", Allowed: "at least one" + orNone}
+		return nil, Problems{{File: path, Found: "no *.yaml, *.yml or *.json file", Allowed: atLeastOneDocument}}
 	}
 	if len(found) > maxFiles || total > maxTotalSize {
-		return nil, &Problem{
-			File: path, Found: fmt.Sprintf("%d files of %d MiB", len(found), total>>20),
-			Allowed: fmt.Sprintf("at most %d files of %d MiB together", maxFiles, maxTotalSize>>20),
-		}
+		allowed := fmt.Sprintf("at most %d files of %d MiB together", maxFiles, maxTotalSize>>20)
+		return nil, Problems{{File: path, Found: fmt.Sprintf("%d files of %d MiB", len(found), total>>20), Allowed: allowed}}
 	}
 	return append(found, subfolders...), nil
 }
 
-// hasDocuments reports whether documents are directly in a subfolder. It runs at each
-// look at the folder, and so neither opens them nor reads a large subfolder to its end.
+// hasDocuments reports whether a subfolder directly contains documents. It runs at every
+// poll, so it neither opens them nor reads a large subfolder to its end.
 func hasDocuments(subfolder string) bool {
 	folder, err := os.Open(subfolder)
 	if err != nil {
 		return false
 	}
-	defer func() { _ = folder.Close() }()
+	defer folder.Close()
 	names, _ := folder.Readdirnames(maxNames)
-	return slices.ContainsFunc(names, documentName)
+	return slices.ContainsFunc(names, isDocumentName)
 }
 
-// warnings name the subfolders whose documents are not read.
-func (l listing) warnings() []Problem {
-	var warnings []Problem
+func isDocumentName(name string) bool {
+	return !hidden(name) && slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
+}
+
+// hidden matches the temporary files of editors and the internal folders of mounted ConfigMaps.
+func hidden(name string) bool { return strings.HasPrefix(name, ".") }
+
+// warnings returns a warning for each subfolder with documents.
+func (l listing) warnings() (warnings Problems) {
 	for _, f := range l {
 		if f.subfolder {
-			warnings = append(warnings, Problem{
-				File: f.path, Found: "documents in a subfolder, which are not read", Allowed: "documents in " + filepath.Dir(f.path) + " itself",
-			})
+			warnings.add(Problem{File: f.path, Found: "documents in a subfolder, which are not read", Allowed: "documents in " + filepath.Dir(f.path) + " itself"})
 		}
 	}
 	return warnings
 }
 
-// missing is why a path cannot be looked at. A link that leads nowhere is named:
-// the path itself is there.
-func missing(path string, err error) string {
-	if target, linkErr := os.Readlink(path); linkErr == nil && errors.Is(err, fs.ErrNotExist) {
-		return "a link to " + target + ", which does not exist"
-	}
-	return reason(err)
-}
-
-// documentName leaves out hidden files, among them editors' and the folders
-// behind mounted configuration maps, and other kinds of files.
-func documentName(name string) bool {
-	if hidden(name) {
-		return false
-	}
-	switch strings.ToLower(filepath.Ext(name)) {
-	case ".yaml", ".yml", ".json":
-		return true
-	default:
-		return false
-	}
-}
-
-func hidden(name string) bool { return strings.HasPrefix(name, ".") }
-
-func stateOf(path string, info fs.FileInfo) fileState {
-	state := fileState{path: path, size: info.Size(), modified: info.ModTime().UnixNano()}
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
-		state.inode, state.device = stat.Ino, uint64(stat.Dev) //nolint:unconvert // its type differs between systems
-	}
-	return state
-}
-
-// readAll reads the files of a listing.
-func readAll(found listing) ([]File, Problems) {
-	var problems Problems
-	files := make([]File, 0, len(found))
+// readAll reads the files of a listing. If there are problems, it returns no files.
+func readAll(found listing) (files []File, problems Problems) {
 	for _, state := range found {
-		if state.subfolder {
-			continue
+		if !state.subfolder {
+			data, more := readFile(state.path)
+			problems.add(more...)
+			files = append(files, File{Name: state.path, Data: data})
 		}
-		data, problem := readFile(state.path)
-		if problem != nil {
-			problems.add(*problem)
-			continue
-		}
-		files = append(files, File{Name: state.path, Data: data})
 	}
-	return files, problems
+	if problems != nil {
+		return nil, problems
+	}
+	return files, nil
+}
+
+// readFile reads a file of at most MaxFileSize bytes.
+func readFile(path string) ([]byte, Problems) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fileError(path, err, "a readable file")
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
+	switch {
+	case err != nil:
+		return nil, fileError(path, err, "a readable file")
+	case len(data) > MaxFileSize:
+		return nil, Problems{{File: path, Found: fmt.Sprintf("more than %d bytes", MaxFileSize), Allowed: "at most 16 MiB"}}
+	}
+	return data, nil
+}
+
+// fileError describes an error of the file system without repeating the path.
+func fileError(path string, err error, allowed string) Problems {
+	found := cmp.Or(errors.Unwrap(err), err).Error()
+	if target, linkErr := os.Readlink(path); linkErr == nil && errors.Is(err, fs.ErrNotExist) {
+		found = "a link to " + target + ", which does not exist"
+	} else if errors.Is(err, fs.ErrPermission) { // the operator is often another user than the edge
+		found = fmt.Sprintf("permission denied for user id %d", os.Geteuid())
+	}
+	return Problems{{File: path, Found: found, Allowed: allowed}}
 }

@@ -10,22 +10,22 @@ func Reference() string {
 	var out strings.Builder
 	out.WriteString(`# All keys of the configuration
 
-This page is made from the code that decodes the configuration:
+This page is generated from the code that decodes the configuration:
 ` + "`go test ./edge/config -update`" + ` writes it.
 
 - A key without a default may be left out.
-- A duration has a unit: ` + "`250ms`, `10s`, `1m30s`, `24h`" + `. 0 may stand without one.
+- A duration has a unit: ` + "`250ms`, `10s`, `1m30s`, `24h`" + `. Only 0 needs none.
 - True and false may be written as on and off.
 - A relative path starts from the folder of edge.yaml.
 - ` + "`a[].b`" + ` is the key b of each item of the list a. A name in capitals, as in
-  ` + "`zones.ZONE.reach`" + `, stands for names of your own.
+  ` + "`zones.ZONE.reach`" + `, stands for names that you choose.
 
 ## edge.yaml
 
 `)
-	var general, sections []*entry
-	for _, e := range treeOf(bootstrapKeys()).fields {
-		if e.fields == nil && e.item == nil {
+	var general, sections []*key
+	for _, e := range bootstrapKeys().children {
+		if e.children == nil && e.items == nil {
 			general = append(general, e)
 		} else {
 			sections = append(sections, e)
@@ -34,41 +34,41 @@ This page is made from the code that decodes the configuration:
 	table(&out, "", general)
 	for _, e := range sections {
 		fmt.Fprintf(&out, "\n### %s\n\n%s\n\n", e.name, markdown(e.meaning))
-		if e.item != nil {
-			table(&out, e.name+"[].", e.item.fields)
+		if e.items != nil {
+			table(&out, e.name+"[].", e.items[0].children)
 		} else {
-			table(&out, e.name+".", e.fields)
+			table(&out, e.name+".", e.children)
 		}
 	}
 
 	out.WriteString("\n## Documents\n\n")
-	document := treeOf(documentKeys(KindRoute))
+	document := documentKeys(KindRoute)
 	for _, name := range []string{"metadata", "spec"} {
-		document.below(name).fields = nil
+		document.child(name).children = nil
 	}
-	table(&out, "", document.fields)
+	table(&out, "", document.children)
 	for _, kind := range []Kind{KindRoute, KindService, KindRelease} {
-		document := treeOf(documentKeys(kind))
-		fmt.Fprintf(&out, "\n### %s\n\n%s\n", kind, markdown(document.below("metadata").below("name").meaning))
+		document := documentKeys(kind)
+		fmt.Fprintf(&out, "\n### %s\n\n%s\n", kind, markdown(document.child("metadata").child("name").meaning))
 		if kind == KindRoute {
 			out.WriteString("In a bare list of routes, the key id has the name, and the keys of spec are next to it.\n")
 		}
 		out.WriteString("\n")
-		table(&out, "spec.", document.below("spec").fields)
+		table(&out, "spec.", document.child("spec").children)
 	}
 	return out.String()
 }
 
 // table writes a row for each key, and for those below it.
-func table(out *strings.Builder, prefix string, keys []*entry) {
+func table(out *strings.Builder, prefix string, keys []*key) {
 	out.WriteString("| key | type | default | meaning |\n|---|---|---|---|\n")
-	var rows func(prefix string, keys []*entry)
-	rows = func(prefix string, keys []*entry) {
+	var rows func(prefix string, keys []*key)
+	rows = func(prefix string, keys []*key) {
 		for _, e := range keys {
 			fmt.Fprintf(out, "| `%s` | %s | %s | %s |\n", prefix+e.name, typeOf(e), defaultOf(e), markdown(e.meaning))
-			rows(prefix+e.name+".", e.fields)
-			if e.item != nil {
-				rows(prefix+e.name+"[].", e.item.fields)
+			rows(prefix+e.name+".", e.children)
+			if e.items != nil {
+				rows(prefix+e.name+"[].", e.items[0].children)
 			}
 		}
 	}
@@ -79,21 +79,21 @@ func markdown(text string) string {
 	return strings.NewReplacer("*", `\*`, "<", "&lt;", "|", `\|`).Replace(text)
 }
 
-func defaultOf(e *entry) string {
+func defaultOf(e *key) string {
 	switch {
 	case e.placeholder():
 		return ""
-	case e.required:
+	case e.isRequired:
 		return "required"
-	case e.instead != "":
-		return markdown(e.instead)
-	case e.value == nil:
+	case e.defaultText != "":
+		return markdown(e.defaultText)
+	case e.plainValue() == nil:
 		return ""
 	}
-	return "`" + strings.ReplaceAll(fmt.Sprint(e.value), " ", ", ") + "`" // lists as in YAML
+	return "`" + strings.ReplaceAll(fmt.Sprint(e.plainValue()), " ", ", ") + "`" // lists as in YAML
 }
 
-func typeOf(e *entry) string {
+func typeOf(e *key) string {
 	var types []string
 	for _, f := range e.forms {
 		types = append(types, formText(f))

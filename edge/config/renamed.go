@@ -36,18 +36,27 @@ var oldNames = map[string]string{
 
 // checkOldName handles the old name of a key, if the mapping uses it.
 func (o *object) checkOldName(name string) {
-	old, renamed := oldNames[name]
-	if !renamed || o.keys[old] == nil || o.userKeys {
+	old := oldNames[name]
+	e := o.entries[old]
+	if old == "" || e == nil || o.userKeys {
 		return
 	}
-	value, allowed := resolve(o.values[old]), name
+	value, allowed := resolve(e.value), name
 	if factor, err := strconv.ParseFloat(value.Value, 64); err == nil && old == "load_bound" {
 		value = &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!int", Value: strconv.Itoa(int(math.Round(100 * factor))), Line: value.Line}
 		allowed += ": " + value.Value + " (a percentage)"
 	}
 	if o.d.acceptOldNames {
-		o.values[name], o.known = value, append(o.known, old)
+		e.value, o.entries[name] = value, e
 		return
 	}
-	o.removed(old, old+", the old name of "+name, allowed)
+	o.rejectName(old, old+", the old name of "+name, allowed)
+}
+
+// parseProbe is parseWord for the key probe, whose value tcp used to be connect.
+func parseProbe(k *key, f form) (string, bool) {
+	if k.node.Value == "connect" {
+		return "tcp", k.expect(k.d.acceptOldNames, "tcp, the new name of connect")
+	}
+	return parseWord(k, f)
 }

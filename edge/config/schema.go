@@ -2,20 +2,28 @@ package config
 
 import (
 	"encoding/json"
-	"slices"
-	"strconv"
+	"fmt"
 	"strings"
-	"time"
 )
 
-// schema is a JSON Schema, of draft 7: the newest that all editors understand.
+// schema is a JSON Schema. Draft 7 is the newest that all editors understand.
 type schema map[string]any
 
 const draft7 = "http://json-schema.org/draft-07/schema#"
 
+// bootstrapKeys returns the tree of all keys of edge.yaml.
+func bootstrapKeys() *key { return mode{describing: true}.readEmpty(new(Bootstrap).decode) }
+
+// documentKeys returns the tree of all keys of a kind of document.
+func documentKeys(kind Kind) (root *key) {
+	b := setBuilder{mode: mode{describing: true}, onRead: func(doc *document) { root = doc.root }}
+	_, _ = b.build([]File{{Data: fmt.Appendf(nil, "{kind: %s, spec: {}}", kind)}}) // required keys are missing
+	return root
+}
+
 // BootstrapSchema returns the JSON Schema of edge.yaml.
 func BootstrapSchema() []byte {
-	s := treeOf(bootstrapKeys()).mapping(true)
+	s := bootstrapKeys().mappingSchema(true)
 	s["$schema"], s["title"] = draft7, "edge.yaml of grayfed"
 	s["definitions"] = schema{"variable": schema{
 		"type": "string", "pattern": `\$\{[^}]+\}`,
@@ -26,46 +34,41 @@ func BootstrapSchema() []byte {
 
 // DocumentsSchema returns the JSON Schema of a file with documents.
 func DocumentsSchema() []byte {
-	document := schema{"type": "object", "additionalProperties": false}
-	var kinds []any
-	definitions := schema{"document": document}
+	route := documentKeys(KindRoute)
+	document := route.mappingSchema(false)
+	document["properties"] = schema{
+		"apiVersion": route.child("apiVersion").schema(false), "kind": route.child("kind").schema(false), "metadata": schema{}, "spec": schema{},
+	}
+	// A bare route is the spec with the name as id.
+	bare, id := route.child("spec"), route.child("metadata").child("name")
+	id.name, bare.children = "id", append(bare.children, id)
+	definitions := schema{"document": document, "bareRoute": bare.mappingSchema(false)}
+	var kinds []schema
 	for _, kind := range []Kind{KindRoute, KindService, KindRelease} {
-		tree := treeOf(documentKeys(kind))
-		s := tree.mapping(false)
-		properties, _ := s["properties"].(schema)
-		definitions[string(kind)] = properties["spec"]
+		keys := documentKeys(kind)
+		definitions[string(kind)] = keys.child("spec").schema(false)
 		kinds = append(kinds, schema{
-			"if": schema{"properties": schema{"kind": schema{"const": kind}}, "required": []string{"kind"}},
-			"then": schema{"properties": schema{
-				"metadata": properties["metadata"], "spec": schema{"$ref": "#/definitions/" + string(kind)},
-			}},
+			"if":   schema{"properties": schema{"kind": schema{"const": kind}}, "required": []string{"kind"}},
+			"then": schema{"properties": schema{"metadata": keys.child("metadata").schema(false), "spec": definition(string(kind))}},
 		})
-		document["required"] = s["required"]
-		document["properties"] = schema{
-			"apiVersion": properties["apiVersion"], "kind": properties["kind"], "metadata": schema{}, "spec": schema{},
-		}
-		if kind == KindRoute {
-			// A bare route is the spec with the name as id.
-			spec := tree.below("spec")
-			id := *tree.below("metadata").below("name")
-			id.name = "id"
-			spec.fields = append(spec.fields, &id)
-			definitions["bareRoute"] = spec.mapping(false)
-		}
 	}
 	document["allOf"] = kinds
-	isDocument := schema{"anyOf": []any{schema{"required": []string{"apiVersion"}}, schema{"required": []string{"kind"}}}}
+	isDocument := anyOf([]schema{{"required": []string{"apiVersion"}}, {"required": []string{"kind"}}})
 	return schema{
-		"$schema": draft7, "title": "Documents of grayfed",
-		"if": schema{"type": "array"},
-		"then": schema{"items": schema{
-			"if":   isDocument,
-			"then": schema{"$ref": "#/definitions/document"},
-			"else": schema{"$ref": "#/definitions/bareRoute"},
-		}},
-		"else":        schema{"$ref": "#/definitions/document"},
-		"definitions": definitions,
+		"$schema": draft7, "title": "Documents of grayfed", "definitions": definitions,
+		"if":   schema{"type": "array"},
+		"then": schema{"items": schema{"if": isDocument, "then": definition("document"), "else": definition("bareRoute")}},
+		"else": definition("document"),
 	}.encode()
+}
+
+func definition(name string) schema { return schema{"$ref": "#/definitions/" + name} }
+
+func anyOf(forms []schema) schema {
+	if len(forms) == 1 {
+		return forms[0]
+	}
+	return schema{"anyOf": forms}
 }
 
 func (s schema) encode() []byte {
@@ -76,128 +79,60 @@ func (s schema) encode() []byte {
 	return append(text, '\n')
 }
 
-// entry is a key, all that it may be, and the keys below it.
-type entry struct {
-	key
-	name   string
-	forms  []form
-	fields []*entry // of a mapping
-	item   *entry   // the mappings of a list
-}
+// placeholder reports whether the key stands for names that the user chooses.
+func (k *key) placeholder() bool { return k.name == strings.ToUpper(k.name) }
 
-// treeOf joins what was said of each key.
-func treeOf(keys []key) *entry {
-	root := &entry{}
-	for _, k := range keys {
-		at := root
-		for name := range strings.SplitSeq(strings.ReplaceAll(k.field, "[0]", ".[]"), ".") {
-			at = at.below(name)
-		}
-		if at.forms == nil {
-			at.key = k
-		}
-		at.forms = append(at.forms, k.form)
-	}
-	return root
-}
-
-// below returns the entry of a key, a new one if need be.
-func (e *entry) below(name string) *entry {
-	if name == "[]" {
-		if e.item == nil {
-			e.item = &entry{}
-		}
-		return e.item
-	}
-	i := slices.IndexFunc(e.fields, func(f *entry) bool { return f.name == name })
-	if i < 0 {
-		i = len(e.fields)
-		e.fields = append(e.fields, &entry{name: name})
-	}
-	return e.fields[i]
-}
-
-// placeholder reports whether the key stands for names of the operator's own.
-func (e *entry) placeholder() bool { return e.name == strings.ToUpper(e.name) }
-
-// mapping is the schema of a mapping with the keys below e. With variables, values
-// may be ${NAME}.
-func (e *entry) mapping(variables bool) schema {
+// mappingSchema returns the schema of a mapping with k's children. With variables, any value may be ${NAME}.
+func (k *key) mappingSchema(variables bool) schema {
 	properties, required := schema{}, []string{}
-	s := schema{"type": "object", "additionalProperties": false}
-	for _, f := range e.fields {
-		switch {
-		case f.placeholder():
-			s["additionalProperties"] = f.schema(variables)
-			return s
-		case f.required:
-			required = append(required, f.name)
+	s := schema{"type": "object", "additionalProperties": false, "properties": properties}
+	for _, child := range k.children {
+		if child.placeholder() {
+			return schema{"type": "object", "additionalProperties": child.schema(variables)}
 		}
-		properties[f.name] = f.schema(variables)
-	}
-	s["properties"] = properties
-	if len(required) > 0 {
-		s["required"] = required
+		properties[child.name] = child.schema(variables)
+		if child.isRequired {
+			required = append(required, child.name)
+			s["required"] = required
+		}
 	}
 	return s
 }
 
-// schema is that of the key's value.
-func (e *entry) schema(variables bool) schema {
+// schema returns the schema of the key's value.
+func (k *key) schema(variables bool) schema {
 	var forms []schema
-	for _, f := range e.forms {
-		forms = append(forms, e.form(f, variables)...)
+	for _, f := range k.forms {
+		forms = append(forms, k.formSchemas(f, variables)...)
 	}
-	s := anyOf(forms)
-	s["description"] = e.description()
-	if e.value != nil && !e.required {
-		s["default"] = e.value
+	s, description := anyOf(forms), k.meaning
+	if k.forms[0].is == aDuration {
+		description += " " + k.forms[0].span() + "."
+	}
+	if k.defaultText != "" {
+		description += " Default: " + k.defaultText + "."
+	}
+	s["description"] = description
+	if value := k.plainValue(); value != nil && !k.isRequired {
+		s["default"] = value
 	}
 	return s
 }
 
-func anyOf(forms []schema) schema {
-	if len(forms) == 1 {
-		return forms[0]
-	}
-	return schema{"anyOf": forms}
-}
-
-// description is the meaning, with what a schema has no words for.
-func (e *entry) description() string {
-	text := e.meaning
-	if e.key.form.is == aDuration {
-		text += " " + e.key.form.span() + "."
-	}
-	if e.instead != "" {
-		text += " Default: " + e.instead + "."
-	}
-	return text
-}
-
-// span is the bounds of a number or a duration: "10ms to 24h".
-func (f form) span() string {
-	if f.is == aDuration {
-		return spell(time.Duration(f.least)) + " to " + spell(time.Duration(f.most))
-	}
-	number := func(x float64) string { return strconv.FormatFloat(x, 'f', -1, 64) }
-	return number(f.least) + " to " + number(f.most)
-}
-
-// form lists the schemas of one form: a value has one of them.
-func (e *entry) form(f form, variables bool) (forms []schema) {
-	truth := schema{"enum": []any{true, false, "on", "off"}}
+// formSchemas returns the alternative schemas of one form.
+func (k *key) formSchemas(f form, variables bool) (forms []schema) {
+	boolean := schema{"enum": []any{true, false, "on", "off"}}
 	switch f.is {
 	case aText, aPath:
 		forms, variables = []schema{{"type": []string{"string", "number", "boolean"}}}, false
 	case aWord:
 		forms = []schema{{"enum": f.words}}
 	case aFlag:
-		forms = []schema{truth}
+		forms = []schema{boolean}
 	case anInteger:
 		forms = []schema{{"type": "integer", "minimum": f.least, "maximum": f.most}}
 		if f.words != nil {
-			forms = append(forms, truth)
+			forms = append(forms, boolean)
 		}
 	case aNumber:
 		forms = []schema{{"type": "number", "minimum": f.least, "maximum": f.most}}
@@ -214,22 +149,22 @@ func (e *entry) form(f form, variables bool) (forms []schema) {
 	case anAddress:
 		forms = []schema{{"type": "string", "pattern": `^[0-9a-fA-F:.]+$`}}
 	case aMapping, aSection:
-		below := e
+		parent := k
 		if f.list > 0 {
-			below = e.item
+			parent = k.items[0]
 		}
-		s := below.mapping(variables)
+		s := parent.mappingSchema(variables)
 		if f.list == 0 && s["required"] == nil {
-			s["type"] = []string{"object", "null"} // all of its keys may be comments
+			s["type"] = []string{"object", "null"} // all of its keys may be commented out
 		}
 		forms, variables = []schema{s}, false
 	}
 	if variables {
-		forms = append(forms, schema{"$ref": "#/definitions/variable"})
+		forms = append(forms, definition("variable"))
 	}
 	if f.list > 0 {
 		s := schema{"type": "array", "maxItems": f.list, "items": anyOf(forms)}
-		if !e.required {
+		if !k.isRequired {
 			s["type"] = []string{"array", "null"}
 		}
 		forms = []schema{s}

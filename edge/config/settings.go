@@ -1,55 +1,69 @@
 package config
 
 import (
+	"cmp"
+	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
-
-	"go.yaml.in/yaml/v3"
+	"time"
 )
 
-// SettingSource is where a setting's value comes from.
+// SettingSource says where a setting's value comes from.
 type SettingSource string
 
-// The sources.
+// The sources of settings.
 const (
 	SourceDefault  SettingSource = "default"
-	SourceFile     SettingSource = "file"     // written there
-	SourceVariable SettingSource = "variable" // of the environment, in the file
-	SourceSecret   SettingSource = "secret"   // the content of a file, by ${file:}
-	SourceDerived  SettingSource = "derived"  // from another setting
+	SourceFile     SettingSource = "file"     // written in the file
+	SourceVariable SettingSource = "variable" // ${NAME}
+	SourceSecret   SettingSource = "secret"   // ${file:/path}
+	SourceDerived  SettingSource = "derived"  // from another setting or document
 )
 
-// Setting is a key with the value that counts.
+// Setting is a key with its effective value.
 type Setting struct {
-	Key string // "listen.timeouts.idle", "listeners[0].name"
-	// Value is a text, truth value or number, or a list of them; nil: there is none,
-	// or it is secret.
-	Value  any
+	Key    string // "listen.timeouts.idle", "listeners[0].name"
+	Value  any    // a string, bool or number, or a slice of them; nil if unset or secret
 	Source SettingSource
-	Line   int // in the file; 0: the key is not there
-	// From names the variables, files or the setting that the value is from. Of a
-	// default without a value it says what counts in its place.
+	Line   int // 0 if the key is absent from the file
+	// From names the variables, files or setting that the value comes from. For a default
+	// without a value, it describes what applies instead.
 	From string
 
-	secret any // the value of a secret
+	secret any // the value, if it is secret
 }
 
-// record is a visitor that remembers the settings.
-func (d *decoder) record(k key) {
-	if k.form.is == aSection || k.form.is == aMapping && k.node != nil && len(k.node.Content) > 0 {
-		return // what is below says it
+// Settings lists the keys of a file or document in the order of REFERENCE.md.
+type Settings []Setting
+
+// settings returns the settings below k, with the prefix removed from their keys.
+func (k *key) settings(prefix string) (all Settings) {
+	for _, child := range slices.Concat(k.children, k.items) {
+		// Mappings are shown by their keys, unless they are optional and absent or empty.
+		below := child.settings(prefix)
+		if child.forms != nil && (below == nil || child.forms[0].is == aMapping && len(child.node.Content) == 0) { // list items have no form
+			all = append(all, child.setting(prefix))
+		}
+		all = append(all, below...)
 	}
-	s := Setting{Key: k.field, Value: k.value, Source: SourceDefault, From: k.instead}
+	return all
+}
+
+func (k *key) setting(prefix string) Setting {
+	s := Setting{Key: strings.TrimPrefix(k.field, prefix), Value: k.plainValue(), Source: SourceDefault, From: k.defaultText}
+	if k.derivedFrom != "" {
+		s.Source, s.From = SourceDerived, k.derivedFrom
+	}
 	if k.node == nil {
-		d.settings = append(d.settings, s)
-		return
+		return s
 	}
 	s.Source, s.Line, s.From = SourceFile, k.node.Line, ""
-	var from origin
-	for _, n := range append([]*yaml.Node{k.node}, k.node.Content...) {
-		from.variables = append(from.variables, d.origins[resolve(n)].variables...)
-		from.files = append(from.files, d.origins[resolve(n)].files...)
+	from := k.d.origins[k.node]
+	for _, item := range k.items {
+		from.variables = append(from.variables, k.d.origins[item.node].variables...)
+		from.files = append(from.files, k.d.origins[item.node].files...)
 	}
 	switch {
 	case from.files != nil:
@@ -57,13 +71,30 @@ func (d *decoder) record(k key) {
 	case from.variables != nil:
 		s.Source, s.From = SourceVariable, strings.Join(from.variables, ", ")
 	}
-	d.settings = append(d.settings, s)
+	return s
 }
 
-// Settings are the keys of a file, in the order of its reference.
-type Settings []Setting
+// plainValue returns the key's value as a user would write it. It returns nil for a zero value
+// that means "unset", such as 0 for a number that starts at 1.
+func (k *key) plainValue() any {
+	if f := k.forms[0]; k.value != nil && reflect.ValueOf(k.value).IsZero() {
+		if f.off {
+			return "off"
+		}
+		if k.value == "" || f.list > 0 || !f.contains(0) {
+			return nil
+		}
+	}
+	switch v := k.value.(type) {
+	case time.Duration:
+		return formatDuration(v)
+	case []netip.Prefix, []netip.Addr:
+		return strings.Fields(strings.Trim(fmt.Sprint(v), "[]"))
+	}
+	return k.value
+}
 
-// Find returns the setting of a key, nil when there is none.
+// Find returns the setting of a key, or nil.
 func (s Settings) Find(key string) *Setting {
 	if i := slices.IndexFunc(s, func(s Setting) bool { return s.Key == key }); i >= 0 {
 		return &s[i]
@@ -71,22 +102,19 @@ func (s Settings) Find(key string) *Setting {
 	return nil
 }
 
-// derive notes the value that an absent setting was given because of another one.
-func (p *Bootstrap) derive(key string, value any, from string) {
-	s, other := p.Settings.Find(key), p.Settings.Find(from)
-	if s == nil || other == nil {
-		return // not read from a file
-	}
-	s.Value, s.Source, s.From = value, SourceDerived, from
-	if other.Source == SourceSecret {
-		s.Value, s.secret = nil, value
+// derive records that an absent key got its value because of another key.
+func (s Settings) derive(key string, value any, from string) {
+	setting := s.Find(key)
+	setting.Value, setting.Source, setting.From = value, SourceDerived, from
+	if s.Find(from).Source == SourceSecret {
+		setting.Value, setting.secret = nil, value
 	}
 }
 
-// Change is a setting that differs.
+// Change is a setting whose value has changed.
 type Change struct {
 	Key      string
-	From, To any // nil: none, or secret
+	From, To any // nil if unset or secret
 }
 
 // String returns `listen.address: ":8081" -> ":8082"`.
@@ -103,93 +131,40 @@ func (c Change) String() string {
 	return c.Key + ": " + text(c.From) + " -> " + text(c.To)
 }
 
-// Diff returns what differs in newer, in its order, and then what it has no more.
-func (s Settings) Diff(newer Settings) []Change {
-	older := make(map[string]Setting, len(s))
-	for _, setting := range s {
-		older[setting.Key] = setting
-	}
-	var changes []Change
-	compare := func(key string, old, now Setting) {
+// Diff returns the settings that differ in newer, followed by those that newer lacks.
+func (s Settings) Diff(newer Settings) (changes []Change) {
+	compare := func(key string, old, now *Setting) {
 		if !reflect.DeepEqual(old.Value, now.Value) || !reflect.DeepEqual(old.secret, now.secret) {
 			changes = append(changes, Change{key, old.Value, now.Value})
 		}
 	}
 	for _, now := range newer {
-		compare(now.Key, older[now.Key], now)
-		delete(older, now.Key)
+		compare(now.Key, cmp.Or(s.Find(now.Key), &Setting{}), &now)
 	}
 	for _, old := range s {
-		if _, gone := older[old.Key]; gone {
-			compare(old.Key, old, Setting{})
+		if newer.Find(old.Key) == nil {
+			compare(old.Key, &old, &Setting{})
 		}
 	}
 	return changes
 }
 
-// DocumentSettings is what a document says, with its defaults.
+// DocumentSettings holds the effective settings of one document.
 type DocumentSettings struct {
 	Ref
 	File     string
 	Line     int
-	Settings Settings // keys as below spec
+	Settings Settings // with keys relative to spec
 }
 
-// Settings returns what the documents say, with their defaults, by kind and name.
-// They are read anew: a running edge has no use for where each value came from.
-func (d *Documents) Settings() []DocumentSettings {
-	var problems Problems // the files have been valid before
-	set := readDraft(d.Files, &problems, func(file string, problems *Problems) *decoder {
-		d := newDecoder(file, problems)
-		d.visitor, d.acceptOldNames = d.record, true
-		return d
-	})
-	set.assemble()
-	var all []DocumentSettings
-	services := make(map[string]Settings)
-	for i := range set.services {
-		s := settingsOf(KindService, &set.services[i])
-		services[s.Name] = s.Settings
-		all = append(all, s)
-	}
-	for i := range set.releases {
-		all = append(all, settingsOf(KindRelease, &set.releases[i]))
-	}
-	for i := range set.routes {
-		x := &set.routes[i]
-		s := settingsOf(KindRoute, x)
-		deriveTimeouts(s.Settings, &x.value, services[x.value.Service])
-		all = append(all, s)
-	}
+// Settings returns the effective settings of all documents, sorted by kind and name. It decodes
+// the files again, because a running edge has no other use for the origins of values.
+func (d *Documents) Settings() (all []DocumentSettings) {
+	b := setBuilder{mode: mode{acceptOldNames: true}, onRead: func(doc *document) {
+		settings := slices.DeleteFunc(doc.spec.settings(doc.spec.field+"."), func(s Setting) bool { return s.Key == "id" })
+		all = append(all, DocumentSettings{doc.Ref, doc.root.d.file, doc.nameKey.position().Line, settings})
+	}}
+	_, _ = b.build(d.Files) // they were valid before
 	slices.SortFunc(all, func(a, b DocumentSettings) int { return compareRefs(a.Ref, b.Ref) })
 	return all
-}
-
-func settingsOf[T any](kind Kind, x *declared[T]) DocumentSettings {
-	s := DocumentSettings{Ref: Ref{kind, x.name}, File: x.d.file, Line: x.at.Line}
-	for _, setting := range x.d.settings {
-		if key, below := strings.CutPrefix(setting.Key, x.prefix+"."); below && join(x.prefix, key) != x.field {
-			setting.Key = key
-			s.Settings = append(s.Settings, setting)
-		}
-	}
-	return s
-}
-
-// deriveTimeouts fills in the timeouts that a route has from its service, whose
-// settings are given, or from nowhere.
-func deriveTimeouts(settings Settings, r *Route, service Settings) {
-	d := newDecoder("", nil)
-	d.visitor = d.record
-	decodeTimeouts(&object{d: d}, new(Timeouts), r.Timeouts)
-	for _, merged := range d.settings {
-		s := settings.Find(merged.Key)
-		if s.Source != SourceDefault {
-			continue
-		}
-		s.Value, s.From = merged.Value, ""
-		if of := service.Find(merged.Key); of != nil && of.Source != SourceDefault {
-			s.Source, s.From = SourceDerived, Ref{KindService, r.Service}.String()
-		}
-	}
 }

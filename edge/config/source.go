@@ -2,68 +2,48 @@ package config
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
 )
 
-// Source is where documents come from and go on coming from.
-type Source interface {
-	// Watch calls deliver, one call at a time, until ctx ends, and returns ctx's
-	// error. The first call comes at once if nothing is being changed. Each call has
-	// either a whole valid set or an error:
-	//
-	//   - a set when its Hash or its Warnings are not those of the set before, or
-	//     when it follows an error, which is over then;
-	//   - an error, once for each distinct one; the set before stays active.
-	Watch(ctx context.Context, deliver func(*Documents, error)) error
-	// Reload looks at once while Watch runs, and returns when it has delivered what
-	// is new.
-	Reload()
-}
-
-var _ Source = (*PathSource)(nil)
-
-// DefaultPollInterval is how often a [PathSource] looks.
+// DefaultPollInterval is how often a [PathSource] checks for changes.
 const DefaultPollInterval = 500 * time.Millisecond
 
 const (
-	// settleShare of the interval is how long changed files must stay as they
-	// are before they are read: editors truncate and write.
-	settleShare = 5
-	// racyWindow is how young a file must be for its content to be compared
-	// though its times and size are the same: two writes may fall within the
-	// file system's clock tick.
+	// Editors truncate a file and then write it. So changed files are read only after they
+	// have stayed the same for the poll interval divided by settleDivisor.
+	settleDivisor = 5
+	// Two writes may fall within one tick of the file system's clock. So the content of a
+	// file younger than racyWindow is compared even if its time and size are unchanged.
 	racyWindow = 2 * time.Second
-	// readTries bounds reading anew while files change under the reader.
-	readTries = 5
+	readTries  = 5 // while files keep changing
 )
 
-// PathSource watches a file or a folder (its *.yaml, *.yml and *.json files,
-// hidden ones and subfolders left out). It compares names, sizes, times and
-// inodes, following links, and so sees files replaced by rename and folders
-// of links switched over at once. What it reads is one consistent state: files
-// that change meanwhile are read again. Subfolders with documents are a warning
-// of the set.
+// PathSource watches a file, or a folder's *.yaml, *.yml and *.json files except hidden ones.
+// It compares names, sizes, times and inodes and follows links, so it notices renames and
+// switched links. It reads one consistent state: files that change meanwhile are read again.
+// Subfolders are not read, and cause a warning if they contain documents.
 type PathSource struct {
 	path     string
 	interval time.Duration
 
-	mu    sync.Mutex // held while looking and delivering
-	watch *pathWatch // nil: Watch does not run
+	mu    sync.Mutex // held while polling and delivering
+	watch *pathWatch // nil unless Watch is running
 }
 
-// NewPathSource watches path; interval 0 is [DefaultPollInterval].
+// NewPathSource returns a source that polls path. The interval must be positive.
 func NewPathSource(path string, interval time.Duration) *PathSource {
-	if interval <= 0 {
-		interval = DefaultPollInterval
-	}
 	return &PathSource{path: path, interval: interval}
 }
 
-// Watch implements [Source].
+// Watch calls deliver, one call at a time, until ctx ends, and returns ctx's error. The
+// first call comes as soon as the files are stable. Each call has one of:
+//
+//   - a valid set, if its Hash or Warnings differ from the previous set or it follows an error;
+//   - an error, once for each distinct one. The previous set should stay active.
 func (s *PathSource) Watch(ctx context.Context, deliver func(*Documents, error)) error {
 	s.setWatch(&pathWatch{path: s.path, read: readAll, deliver: deliver})
 	defer s.setWatch(nil)
@@ -77,13 +57,14 @@ func (s *PathSource) Watch(ctx context.Context, deliver func(*Documents, error))
 			if s.poll(now) {
 				timer.Reset(s.interval)
 			} else {
-				timer.Reset(min(s.interval, DefaultPollInterval) / settleShare)
+				timer.Reset(min(s.interval, DefaultPollInterval) / settleDivisor)
 			}
 		}
 	}
 }
 
-// Reload implements [Source]. It takes changed files without waiting for them to settle.
+// Reload makes a running Watch poll now, without waiting for changed files to settle. It
+// returns after any change has been delivered.
 func (s *PathSource) Reload() {
 	for range readTries {
 		if s.poll(time.Now()) {
@@ -104,31 +85,28 @@ func (s *PathSource) poll(now time.Time) (settled bool) {
 	return s.watch == nil || s.watch.poll(now)
 }
 
-// pathWatch is one Watch under way.
+// pathWatch is the state of a running Watch.
 type pathWatch struct {
 	path    string
-	read    func(listing) ([]File, Problems) // readAll, save in tests
+	read    func(listing) ([]File, Problems) // readAll, except in tests
 	deliver func(*Documents, error)
 
-	seen    listing // what was read last
-	readAt  time.Time
-	content [sha256.Size]byte // of what was read last
-	pending listing           // changed, but not settled yet
-	missing string            // why nothing could be read at the last look
-
-	hash     string    // of the set delivered last
-	warnings []Problem // of the set delivered last
-	failure  string    // the error delivered last, empty since a set
+	seen      listing // at the last read
+	readAt    time.Time
+	content   []File  // at the last read
+	pending   listing // changed, but not settled yet
+	readError string  // of the last poll
+	delivered string  // the last error, or the hash and warnings of the last set
 }
 
-// poll looks once. settled is false while a change awaits another look.
+// poll checks for changes once. It returns false if a change needs another poll to settle.
 func (w *pathWatch) poll(now time.Time) (settled bool) {
-	found, problem := list(w.path)
-	if problem != nil {
-		return w.fail(Problems{*problem})
+	found, problems := list(w.path)
+	if problems != nil {
+		return w.fail(problems)
 	}
 	same := slices.Equal(found, w.seen)
-	if same && !w.seen.youngerThan(w.readAt.Add(-racyWindow)) {
+	if same && !w.seen.modifiedAfter(w.readAt.Add(-racyWindow)) {
 		w.pending = nil
 		return true
 	}
@@ -140,100 +118,69 @@ func (w *pathWatch) poll(now time.Time) (settled bool) {
 	if problems != nil {
 		return w.fail(problems)
 	}
-	again, problem := list(w.path)
-	if problem != nil || !slices.Equal(found, again) {
+	if again, _ := list(w.path); !slices.Equal(found, again) {
 		w.pending = again
 		return false
 	}
-	w.pending, w.missing = nil, ""
-	sum, warnings := sumOf(files), found.warnings()
-	changed := sum != w.content || !slices.Equal(warnings, w.seen.warnings())
-	w.seen, w.readAt, w.content = found, now, sum
+	w.pending, w.readError = nil, ""
+	warnings := found.warnings()
+	changed := !reflect.DeepEqual(files, w.content) || !slices.Equal(warnings, w.seen.warnings())
+	w.seen, w.readAt, w.content = found, now, files
 	if changed {
-		w.parse(files, warnings)
+		w.deliverIfNew(parseDocuments(files, warnings))
 	}
 	return true
 }
 
-func (w *pathWatch) parse(files []File, warnings []Problem) {
-	documents, err := parseDocuments(files, warnings)
-	if err != nil {
-		w.failAs(err)
-		return
-	}
-	if documents.Hash == w.hash && slices.Equal(documents.Warnings, w.warnings) && w.failure == "" {
-		return
-	}
-	w.hash, w.warnings, w.failure = documents.Hash, documents.Warnings, ""
-	w.deliver(documents, nil)
-}
-
-// fail reports that nothing could be read, once it is so at a second look: a
-// file that is being replaced may be missing for a moment. The next content is
-// news again.
+// fail delivers a read error when a second poll confirms it, because a file that is being
+// replaced may be missing for a moment. Any content after the error counts as changed.
 func (w *pathWatch) fail(err error) (settled bool) {
 	w.seen, w.pending = nil, nil
-	if text := err.Error(); text != w.missing {
-		w.missing = text
+	if text := err.Error(); text != w.readError {
+		w.readError = text
 		return false
 	}
-	w.content = [sha256.Size]byte{}
-	w.failAs(err)
+	w.content = nil
+	w.deliverIfNew(nil, err)
 	return true
 }
 
-func (w *pathWatch) failAs(err error) {
-	if text := err.Error(); text != w.failure {
-		w.failure = text
-		w.deliver(nil, err)
+func (w *pathWatch) deliverIfNew(documents *Documents, err error) {
+	result := fmt.Sprint(err)
+	if err == nil {
+		result = fmt.Sprint(documents.Hash, documents.Warnings)
 	}
-}
-
-func sumOf(files []File) [sha256.Size]byte {
-	sum := sha256.New()
-	for _, f := range files {
-		fmt.Fprintf(sum, "%q %d\n", f.Name, len(f.Data))
-		sum.Write(f.Data)
+	if result != w.delivered {
+		w.delivered = result
+		w.deliver(documents, err)
 	}
-	return [sha256.Size]byte(sum.Sum(nil))
 }
 
 // ReadDocuments reads a file or folder once, as [PathSource] does. The error
 // is a [Problems].
-func ReadDocuments(path string) (*Documents, error) {
-	documents, err := readDocuments(path)
-	if err != nil {
-		// Somebody may be replacing them at this moment.
-		time.Sleep(DefaultPollInterval / settleShare)
-		documents, err = readDocuments(path)
+func ReadDocuments(path string) (documents *Documents, err error) {
+	for _, delay := range []time.Duration{0, DefaultPollInterval / settleDivisor} {
+		time.Sleep(delay) // the first try may meet files that are being replaced
+		if files, warnings, problems := readStable(path); problems != nil {
+			err = problems
+		} else if documents, err = parseDocuments(files, warnings); err == nil {
+			break
+		}
 	}
 	return documents, err
 }
 
-func readDocuments(path string) (*Documents, error) {
-	files, warnings, err := readStable(path)
-	if err != nil {
-		return nil, err
-	}
-	return parseDocuments(files, warnings)
-}
-
-// readStable reads one consistent state of a file or folder. The warnings are those of
-// its listing.
-func readStable(path string) (files []File, warnings []Problem, err error) {
+// readStable reads one consistent state of a file or folder, with the warnings of its listing.
+func readStable(path string) (files []File, warnings, problems Problems) {
 	for range readTries {
-		found, problem := list(path)
-		if problem != nil {
-			return nil, nil, Problems{*problem}
+		found, problems := list(path)
+		if problems != nil {
+			return nil, nil, problems
 		}
 		files, problems := readAll(found)
-		again, problem := list(path)
-		if problem == nil && slices.Equal(found, again) {
-			if problems != nil {
-				return nil, nil, problems
-			}
-			return files, found.warnings(), nil
+		if again, _ := list(path); slices.Equal(found, again) {
+			return files, found.warnings(), problems
 		}
 	}
-	return nil, nil, Problems{{File: path, Found: "files that keep changing", Allowed: "files at rest"}}
+	return nil, nil, Problems{{File: path, Found: "files that keep changing", Allowed: "files that stay the same while they are read"}}
 }

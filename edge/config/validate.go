@@ -2,113 +2,76 @@ package config
 
 import (
 	"errors"
-	"io/fs"
 	"maps"
-	"os"
 	"slices"
-
-	"go.yaml.in/yaml/v3"
 )
 
-// Report is what [Validate] found to be there.
+// Report lists what [Validate] has read.
 type Report struct {
-	Files      []string // that were read, sorted
-	Bootstraps []string // those of them that are process settings
-	// Documents are those of all the other files, as one set; nil when no file
-	// has documents.
-	Documents *Documents
-	// Warnings are about process settings first: variables, files and documents that are
-	// missing here, and what that may have led to. An edge does not start with them. Those
-	// of the documents follow.
+	Files      []string   // sorted
+	Bootstraps []string   // the files that hold the settings of an edge
+	Documents  *Documents // from all other files; nil if there are none
+	// Warnings start with those for edge.yaml: missing variables, files and documents, and their
+	// consequences. An edge would not start with these. The documents' warnings follow.
 	Warnings []Problem
 }
 
-// Validate reads files and folders without using them: edge.yaml and files
-// with documents, told apart by their content. All documents are validated as
-// one set. Without any, those that each edge.yaml names are validated, set by set,
-// where they are on this machine. The error is a [Problems] with everything that is
-// wrong; the report is complete without one only.
+// Validate checks files and folders without applying them. It tells edge.yaml from documents by
+// content, and validates all documents as one set. If there are none, it validates the documents
+// that each edge.yaml names, if they are on this machine. The error is a [Problems]; with an
+// error, the report is incomplete.
 func Validate(paths []string) (*Report, error) {
-	var problems, warnings Problems
+	var problems, warnings, folderWarnings Problems
 	var documents []File
-	var unread []Problem // about the folders that they are in
 	report := &Report{}
-	seen := make(map[string]bool)
-	named := make(map[string]string) // paths of documents, and the edge.yaml that names them
+	namedBy := make(map[string]string) // the edge.yaml for each path of documents
 	for _, path := range paths {
-		files, folder, err := readStable(path)
-		problems.join(err)
-		before := len(documents)
+		files, subfolders, unreadable := readStable(path)
+		problems.add(unreadable...)
 		for _, file := range files {
-			if seen[file.Name] {
+			if slices.Contains(report.Files, file.Name) {
 				continue
 			}
-			seen[file.Name] = true
 			report.Files = append(report.Files, file.Name)
-			if !isBootstrap(file) {
+			if roots, _ := parseYAML(file); len(roots) == 0 || !isBootstrap(resolve(roots[0])) {
 				documents = append(documents, file)
+				folderWarnings, subfolders = append(folderWarnings, subfolders...), nil // once per folder
 				continue
 			}
 			report.Bootstraps = append(report.Bootstraps, file.Name)
-			process, err := parseBootstrap(file.Name, file.Data, &warnings)
-			problems.join(err)
-			if err == nil && process.Documents != "" {
-				named[process.Documents] = file.Name
+			if bootstrap, err := parseBootstrap(file, &warnings); problems.ok(err) && bootstrap.Documents != "" {
+				namedBy[bootstrap.Documents] = file.Name
 			}
 		}
-		if len(documents) > before {
-			unread = append(unread, folder...)
+	}
+	slices.SortStableFunc(warnings, comparePositions)
+	addSet := func(files []File, folderWarnings Problems) {
+		if set, err := parseDocuments(files, folderWarnings); problems.ok(err) {
+			report.Documents, warnings = set, append(warnings, set.Warnings...)
 		}
 	}
 	if len(documents) > 0 {
-		report.add(documents, unread, &problems)
-		named = nil
+		addSet(documents, folderWarnings)
+		clear(namedBy)
 	}
-	for _, path := range slices.Sorted(maps.Keys(named)) {
-		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			report.Warnings = append(report.Warnings, Problem{
-				File: named[path], Field: "documents", Found: path + notHere, Allowed: "a file or folder with documents",
-			})
-			continue
-		}
-		files, folder, err := readStable(path)
-		problems.join(err)
-		for _, file := range files {
-			report.Files = append(report.Files, file.Name)
-		}
-		if err == nil {
-			report.add(files, folder, &problems)
+	for _, path := range slices.Sorted(maps.Keys(namedBy)) {
+		if !exists(path) {
+			warnings = append(warnings, Problem{File: namedBy[path], Field: "documents", Found: path + notOnThisMachine, Allowed: "a file or folder with documents"})
+		} else if files, subfolders, unreadable := readStable(path); problems.ok(unreadable.sorted()) {
+			for _, file := range files {
+				report.Files = append(report.Files, file.Name)
+			}
+			addSet(files, subfolders)
 		}
 	}
 	slices.Sort(report.Files)
-	slices.SortStableFunc(warnings, comparePlaces)
-	report.Warnings = append(warnings, report.Warnings...)
+	report.Warnings = warnings
 	return report, problems.sorted()
 }
 
-// add validates a set of documents. The warnings are about its folder.
-func (r *Report) add(files []File, warnings []Problem, problems *Problems) {
-	documents, err := parseDocuments(files, warnings)
-	problems.join(err)
-	if err == nil {
-		r.Documents = documents
-		r.Warnings = append(r.Warnings, documents.Warnings...)
-	}
-}
-
-// join adds an error of this package.
-func (p *Problems) join(err error) {
-	var more Problems
-	if errors.As(err, &more) {
-		for _, problem := range more {
-			p.add(problem)
-		}
-	}
-}
-
-// isBootstrap reports whether a file's first YAML document is process settings.
-func isBootstrap(file File) bool {
-	var ignored Problems
-	roots := parseYAML(file.Name, file.Data, &ignored)
-	return len(roots) > 0 && resolve(roots[0]).Kind == yaml.MappingNode && !isDocument(roots[0]) && looksLikeBootstrap(roots[0])
+// ok adds the problems of an error of this package, and reports whether the error is nil.
+func (p *Problems) ok(err error) bool {
+	more, _ := errors.AsType[Problems](err)
+	p.add(more...)
+	return err == nil
 }

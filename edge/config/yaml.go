@@ -5,102 +5,61 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
-// Bounds of what is read, so that a stray file cannot take the edge's memory.
 const (
-	// MaxFileSize is of one file.
-	MaxFileSize = 16 << 20
-	// MaxDepth is of nested mappings and lists.
-	MaxDepth = 64
-	// maxExpansion is how many nodes aliases may add to a document.
-	maxExpansion = 100_000
+	maxDepth     = 64      // of nested mappings and lists
+	maxExpansion = 100_000 // nodes that aliases may add to a document
 )
 
-// readFile reads a file of at most MaxFileSize. Its error is a Problem.
-func readFile(path string) ([]byte, *Problem) {
-	refuse := func(found, allowed string) *Problem {
-		return &Problem{File: path, Found: found, Allowed: allowed}
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, refuse(reason(err), "a readable file")
-	}
-	defer f.Close() // it was only read
-	data, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
-	switch {
-	case err != nil:
-		return nil, refuse(reason(err), "a readable file")
-	case len(data) > MaxFileSize:
-		return nil, refuse(fmt.Sprintf("more than %d bytes", MaxFileSize), "at most 16 MiB")
-	}
-	return data, nil
-}
-
-// reason is an error without the path, which a Problem names already. Whoever looks
-// into missing permissions is often another user than the edge.
-func reason(err error) string {
-	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Sprintf("permission denied for user id %d", os.Geteuid())
-	}
-	if e, ok := errors.AsType[*os.PathError](err); ok {
-		return e.Err.Error()
-	}
-	return err.Error()
-}
-
-// parseYAML returns the root of each YAML document of a file; JSON is YAML.
-// Empty documents are left out. It adds what is wrong to problems; documents
-// before a syntax error are returned nevertheless, so that their problems are
-// reported along with it.
-func parseYAML(file string, data []byte, problems *Problems) (roots []*yaml.Node) {
-	// The parser panics on some malformed input instead of returning an
-	// error; such a file must not take the edge down.
+// parseYAML returns the root of each non-empty YAML document in a file; JSON is YAML.
+// It also returns the documents before a syntax error, so that their problems are reported too.
+func parseYAML(file File) (roots []*yaml.Node, problems Problems) {
+	// The parser panics on some malformed input, which must not crash the edge.
 	defer func() {
 		if r := recover(); r != nil {
-			problems.add(Problem{File: file, Found: "text that the YAML parser gave up on", Allowed: "YAML or JSON"})
+			problems.add(Problem{File: file.Name, Found: "text that the YAML parser cannot read", Allowed: "YAML or JSON"})
 		}
 	}()
-	reader := yaml.NewDecoder(bytes.NewReader(data))
+	reader := yaml.NewDecoder(bytes.NewReader(file.Data))
 	for {
 		var document yaml.Node
 		err := reader.Decode(&document)
 		if errors.Is(err, io.EOF) {
-			return roots
+			return roots, problems
 		}
 		if err != nil {
-			problems.add(syntaxProblem(file, data, err))
-			return roots
+			problems.add(syntaxProblem(file.Name, file.Data, err))
+			return roots, problems
 		}
 		if len(document.Content) != 1 || isNull(document.Content[0]) {
 			continue
 		}
-		root := document.Content[0]
-		if bounded(file, root, problems) {
-			roots = append(roots, root)
+		if n, found, allowed := checkSize(document.Content[0], 0, false, new(int)); n != nil {
+			problems.add(Problem{File: file.Name, Line: n.Line, Column: n.Column, Found: found, Allowed: allowed})
+		} else {
+			roots = append(roots, document.Content[0])
 		}
 	}
 }
 
-// syntaxProblem takes the line out of the parser's message. A tab or a no-break
-// space, which editors do not show, is named instead.
+// syntaxProblem converts the parser's error. If the line has a tab or a no-break space,
+// which editors do not show, it reports that instead.
 func syntaxProblem(file string, data []byte, err error) Problem {
 	message := strings.TrimPrefix(err.Error(), "yaml: ")
 	p := Problem{File: file, Allowed: "YAML or JSON"}
-	if m := regexp.MustCompile(`^line (\d+): `).FindStringSubmatch(message); m != nil {
-		p.Line, _ = strconv.Atoi(m[1]) // digits only; its largest value where it overflows
-		message = message[len(m[0]):]
+	if _, err := fmt.Sscanf(message, "line %d: ", &p.Line); err == nil {
+		_, message, _ = strings.Cut(message, ": ")
 	}
 	p.Found = "a syntax error (" + message + ")"
-	// The parser's line may be the one before.
+	// The parser may report the line before the mistake.
 	lines := strings.Split(string(data), "\n")
 	for n := max(p.Line, 1); n <= min(p.Line+1, len(lines)); n++ {
 		line := lines[n-1]
@@ -115,33 +74,57 @@ func syntaxProblem(file string, data []byte, err error) Problem {
 	return p
 }
 
-// bounded refuses a document that is nested too deeply, that has an alias to
-// a node around it, or that aliases blow up.
-func bounded(file string, root *yaml.Node, problems *Problems) bool {
-	expansion := 0
-	var walk func(n *yaml.Node, depth int, aliased bool) bool
-	walk = func(n *yaml.Node, depth int, aliased bool) bool {
-		refuse := func(found, allowed string) bool {
-			problems.add(Problem{File: file, Line: n.Line, Column: n.Column, Found: found, Allowed: allowed})
-			return false
-		}
-		if depth > MaxDepth {
-			return refuse("mappings and lists nested too deeply, or an alias within itself", fmt.Sprintf("%d levels", MaxDepth))
-		}
-		if aliased {
-			if expansion++; expansion > maxExpansion {
-				return refuse("aliases that stand for too much", fmt.Sprintf("at most %d values by aliases", maxExpansion))
-			}
-		}
-		if n.Kind == yaml.AliasNode {
-			return walk(n.Alias, depth+1, true)
-		}
-		for _, child := range n.Content {
-			if !walk(child, depth+1, aliased) {
-				return false
-			}
-		}
-		return true
+// checkSize returns the node at which a document is nested too deeply, has a cycle of aliases,
+// or has aliases that expand too much. It returns nil if there is none.
+func checkSize(n *yaml.Node, depth int, aliased bool, expansion *int) (at *yaml.Node, found, allowed string) {
+	if aliased {
+		*expansion++
 	}
-	return walk(root, 0, false)
+	switch {
+	case depth > maxDepth:
+		return n, "mappings and lists nested too deeply, or an alias within itself", fmt.Sprintf("%d levels", maxDepth)
+	case *expansion > maxExpansion:
+		return n, "aliases that expand to too many values", fmt.Sprintf("at most %d values from aliases", maxExpansion)
+	case n.Kind == yaml.AliasNode:
+		return checkSize(n.Alias, depth+1, true, expansion)
+	}
+	for i := 0; i < len(n.Content) && at == nil; i++ {
+		at, found, allowed = checkSize(n.Content[i], depth+1, aliased, expansion)
+	}
+	return at, found, allowed
+}
+
+func hasAnyKey(n *yaml.Node, names ...string) bool {
+	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
+		if slices.Contains(names, n.Content[i].Value) {
+			return true
+		}
+	}
+	return false
+}
+
+// resolve follows aliases. checkSize has ruled out cycles.
+func resolve(n *yaml.Node) *yaml.Node {
+	for n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	return n
+}
+
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
+
+// describe returns a node as text for Problem.Found.
+func describe(n *yaml.Node) string {
+	switch {
+	case n.Kind == yaml.MappingNode:
+		return "a mapping"
+	case n.Kind == yaml.SequenceNode:
+		return "a list"
+	case isNull(n):
+		return "nothing"
+	case n.Tag == "!!str" || n.Value == "":
+		return federation.Quote(n.Value)
+	default: // a number or a boolean, as written
+		return strings.Trim(federation.Quote(n.Value), `"`)
+	}
 }

@@ -40,7 +40,7 @@ type Options struct {
 // Reloader holds the active documents and settings.
 type Reloader struct {
 	// Source delivers new documents. It may be replaced before Run.
-	Source config.Source
+	Source *config.PathSource
 
 	opts              Options
 	documents         atomic.Pointer[Documents]

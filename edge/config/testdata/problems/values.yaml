@@ -24,3 +24,4 @@
 - id: r4
   path: /a/../b
   upstream: ftp://host
+- { id: empty-upstream, upstream: "" }

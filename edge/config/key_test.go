@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -8,9 +9,17 @@ import (
 // TestEveryKeyHasAMeaning: one sentence, which the reference, the schemas and
 // editors show.
 func TestEveryKeyHasAMeaning(t *testing.T) {
-	all := bootstrapKeys()
+	var all []*key
+	var collect func(*key)
+	collect = func(k *key) {
+		all = append(all, k.children...)
+		for _, below := range slices.Concat(k.children, k.items) {
+			collect(below)
+		}
+	}
+	collect(bootstrapKeys())
 	for _, kind := range []Kind{KindRoute, KindService, KindRelease} {
-		all = append(all, documentKeys(kind)...)
+		collect(documentKeys(kind))
 	}
 	if len(all) < 200 {
 		t.Errorf("%d keys are described, want all", len(all))

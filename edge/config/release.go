@@ -1,0 +1,89 @@
+package config
+
+import (
+	"fmt"
+
+	"github.com/grayfed/grayfed/federation"
+)
+
+func (b *setBuilder) readRelease(doc *document) {
+	o := doc.spec
+	r := &federation.Release{Name: doc.Name, Fallback: federation.Strict, Services: make(map[string]federation.Selector)}
+	doc.nameKey.expect(r.Name != "baseline" && r.Name != "none", "a name other than baseline and none, which metrics and logs use")
+	o.optional("services", "The services that the release changes, by name.", func(o *object) {
+		for _, name := range o.validNames("service") {
+			selector := new(federation.Selector)
+			k := o.optional(name, "Selects the instances of this service that belong to the release.", intoNew(&selector, decodeSelector)).
+				required("a selector: version, tags")
+			r.Services[name] = *selector
+			switch {
+			case !k.accepted():
+			case selector.Version == "" && len(selector.Tags) == 0:
+				o.rejectName(name, "a selector that selects every instance", "a version or tags")
+			default:
+				b.checkCoveredService(k, r)
+			}
+		}
+	}).required("a mapping from service to selector").notEmpty("no service", "at least one")
+	o.choice("fallback", (*string)(&r.Fallback), string(federation.Strict), string(federation.Permissive)).
+		doc("What happens when no instance of the release is usable in any zone: 503 (strict), or the baseline answers (permissive).")
+	o.flag("paused", &r.Paused).doc("Treats requests of the release like untagged ones.")
+	o.planned("cohort", "cohorts", "users", "weight", "percent", "schedule", "hash")
+	b.set.Releases = append(b.set.Releases, r)
+}
+
+// maxComparedReleases limits the pairwise comparison of one service's selectors.
+const maxComparedReleases = 200
+
+// checkCoveredService checks the service that k names in a release. It must have a baseline,
+// or untagged requests would have no destination. Overlapping selectors get a warning, because
+// one instance could then serve two subsets.
+func (b *setBuilder) checkCoveredService(k *key, r *federation.Release) {
+	const allowed, better = "services with a Service document that has a baseline", "selectors that no instance matches twice"
+	switch s := b.services[k.name]; {
+	case s == nil:
+		b.rejectUndeclared(k, k.name, allowed)
+	case s.Baseline == nil:
+		k.reject(fmt.Sprintf("service %s without a baseline (%s)", federation.Quote(s.Name), s.nameKey.location()), allowed)
+	case len(s.releases) < maxComparedReleases:
+		if overlap(r.Services[s.Name], *s.Baseline) {
+			b.warn(k, "a selector that overlaps the baseline", better)
+		}
+		for _, other := range s.releases {
+			if overlap(r.Services[s.Name], other.Services[s.Name]) {
+				b.warn(k, "a selector that overlaps that of release "+federation.Quote(other.Name), better)
+			}
+		}
+		s.releases = append(s.releases, r)
+	}
+}
+
+// overlap reports whether an instance could match both selectors.
+func overlap(a, b federation.Selector) bool {
+	for name, value := range a.Tags {
+		if other, both := b.Tags[name]; both && other != value {
+			return false
+		}
+	}
+	return a.Version == "" || b.Version == "" || a.Version == b.Version
+}
+
+// decodeSelector reads a version and tags, within the limits that instances have.
+func decodeSelector(s *federation.Selector, o *object) {
+	o.text("version", &s.Version).check(federation.ValidName, nameRule).doc("Version that the instances have registered.")
+	o.optional("tags", "Tags that the instances must all have, with these values.", func(o *object) {
+		if len(o.order) > federation.MaxTags {
+			o.reject(fmt.Sprintf("%d tags", len(o.order)), fmt.Sprintf("at most %d", federation.MaxTags))
+		}
+		s.Tags = make(map[string]string)
+		for _, tag := range o.names("TAG") {
+			if !federation.ValidName(tag) || len(tag) > federation.MaxTagName {
+				o.rejectName(tag, "tag "+federation.Quote(tag), "1 to 64 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
+			}
+			var value string
+			k := o.text(tag, &value).required("text").doc("The value of this tag.")
+			k.expect(len(value) <= federation.MaxTagValue, fmt.Sprintf("at most %d bytes", federation.MaxTagValue))
+			s.Tags[tag] = value
+		}
+	})
+}

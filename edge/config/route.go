@@ -1,0 +1,235 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/grayfed/grayfed/edge/filter/ratelimit"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/edge/route"
+	"github.com/grayfed/grayfed/federation"
+)
+
+// Route is a route with its policies. To add a policy, add a field here and read it in
+// readRoute. Its exported content becomes part of [Documents.Hash] and [Diff].
+type Route struct {
+	// Route.Service is a service of the registry, or the host:port of a URL upstream.
+	route.Route
+	Upstream  UpstreamRef
+	RateLimit *ratelimit.Options // nil for none
+	Timeouts  Timeouts           // including those inherited from the service
+	Retries   Retries
+	Hash      []HashKey    // overrides [ServicePolicy.Hash] unless it is nil
+	Rewrite   rewrite.Rule // the keys rewrite, request_headers and response_headers
+	// File and Line locate the document. They are not part of the hash.
+	File string
+	Line int
+}
+
+// readRoute reads a bare route or the spec of a Route document.
+func (b *setBuilder) readRoute(doc *document) {
+	o := doc.spec
+	r := &Route{Route: route.Route{ID: doc.Name}, File: o.d.file, Line: o.node.Line}
+	o.text("host", &r.Host).otherwise("every host").doc("Host to match: a name, *.example.com for all its subdomains, or an IP address.")
+	o.text("path", &r.Path).otherwise("every path").
+		doc("Path to match: {id} is one segment, {id:[0-9]+} one that matches the expression, and /** at the end everything below.")
+	o.texts("methods", &r.Methods, route.MaxMethods).otherwise("every method").doc("Methods to match, in upper case.")
+	o.matchers("headers", &r.Headers, "Headers that requests must have: a list of conditions, or a mapping from names to values.")
+	o.matchers("query", &r.Query, "Query parameters that requests must have: a list of conditions, or a mapping from names to values.")
+	o.integer("priority", &r.Priority, -route.MaxPriority, route.MaxPriority).
+		doc("If several routes match a request, the highest priority wins, and then the most specific route.")
+	service := b.readUpstream(o, r)
+	var tags string
+	o.choice("tags", &tags, "any", "trusted").or("any").doc("Whether x-release-tag is accepted from any client or only from trusted_proxies.")
+	if tags == "trusted" {
+		r.Tags = route.TagsTrusted
+	}
+	o.flag("explain", &r.Explain).doc("Answers x-gray-explain: 1 with x-gray-decision, which says where the request went and why.")
+	valid := o.validate(r.Validate())
+
+	o.optional("rate_limit", "Limits the route's request rate on each edge; excess requests get 429.", intoNew(&r.RateLimit, decodeRateLimit))
+	r.decodeTimeouts(o, service)
+	o.section("retries", "When a failed request is retried; a request that was never sent is always tried on another endpoint.", r.Retries.decode)
+	hash := o.hashKeys(&r.Hash).otherwise("hash of the service").doc("What to hash on this route, if the service has balance: consistent-hash.")
+	if balance := service.policy.Balance; hash.accepted() && r.Service != "" && balance != BalanceHash {
+		hash.reject(fmt.Sprintf("hash on service %s, whose balance is %s", federation.Quote(r.Service), balance), "a Service document with balance consistent-hash")
+	}
+	r.decodeRewrite(o, valid)
+	o.planned("auth", "transcode", "mirror", "cors", "compression", "cache", "cohort", "fault")
+
+	if len(b.problems) == 0 {
+		b.warnIfShadowed(doc.nameKey, r)
+		b.warnIfHealthPathDiffers(o.child("rewrite"), r, service.HealthPath)
+	}
+	b.set.Routes = append(b.set.Routes, *r)
+}
+
+// matchers reads header or query matchers: a list of conditions with names, or a mapping
+// from names to exact values or conditions.
+func (o *object) matchers(name string, into *[]route.Match, meaning string) {
+	if o.hasForm(name, true) {
+		o.optional(name, meaning, func(o *object) { *into = decodeMatcherMapping(o) })
+	}
+	if o.hasForm(name, false) {
+		mappings(o, name, into, route.MaxMatchers, func(m *route.Match, o *object) {
+			o.text("name", &m.Name).required("a name").doc("Name of the header or query parameter.")
+			decodeCondition(o, m)
+		}).doc(meaning)
+	}
+}
+
+func decodeMatcherMapping(o *object) (list []route.Match) {
+	for i, name := range o.names("NAME") {
+		m := route.Match{Name: name}
+		item := itemField(o.field, i) // the path that Route.Validate reports
+		o.d.nodes[item] = o.d.nodes[o.path(name)]
+		if o.hasForm(name, true) {
+			o.optional(name, "The value, or a condition for it.", func(o *object) { decodeCondition(o, &m) })
+		}
+		if o.hasForm(name, false) {
+			o.d.rejected[item] = !o.text(name, &m.Exact).required("text").accepted()
+		}
+		list = append(list, m)
+	}
+	return list
+}
+
+func decodeCondition(o *object, m *route.Match) {
+	o.text("exact", &m.Exact).doc("The whole value.")
+	o.text("regex", &m.Regex).doc("RE2 expression that the whole value matches.")
+	m.Present = new(bool)
+	if k := o.flag("present", m.Present).doc("True: it must be there, with any value; false: it must be absent."); k.node == nil {
+		m.Present, k.value = nil, nil
+	}
+	o.planned("prefix", "suffix", "contains", "not")
+}
+
+// warnIfShadowed warns if another route has the same matchers and priority. The route with
+// the smaller id then gets all requests.
+func (b *setBuilder) warnIfShadowed(name *key, r *Route) {
+	matchers := encode(r.canonicalMatchers())
+	winner, hidden := cmp.Or(b.matchers[matchers], name), name
+	if hidden.node.Value < winner.node.Value {
+		winner, hidden = hidden, winner
+	}
+	b.matchers[matchers] = winner
+	if hidden != winner {
+		b.warn(hidden, fmt.Sprintf("a route that never matches: %s (%s) matches the same requests",
+			federation.Quote(winner.node.Value), winner.location()), "another priority or other matchers")
+	}
+}
+
+func decodeRateLimit(limit *ratelimit.Options, o *object) {
+	o.integer("rpm", &limit.RPM, 1, ratelimit.MaxRPM).required(fmt.Sprint("a whole number, 1 to ", ratelimit.MaxRPM)).doc("Requests per minute.")
+	o.integer("burst", &limit.Burst, 1, ratelimit.MaxBurst).otherwise("the requests of one second").doc("Requests that may arrive at once after a pause.")
+	o.planned("key", "shared")
+}
+
+// decodeTimeouts reads the route's timeouts, which default to those of its service.
+func (r *Route) decodeTimeouts(o *object, s *service) {
+	r.Timeouts = s.policy.Timeouts
+	for _, k := range o.timeouts(&r.Timeouts).children {
+		if o.d.describing {
+			k.value, k.defaultText = nil, "timeouts."+k.name+" of the service"
+		} else if s.timeouts != nil && s.timeouts.child(k.name).node != nil {
+			k.derivedFrom = Ref{KindService, s.Name}.String()
+		}
+	}
+}
+
+// The failures that can be retried.
+const (
+	RetryReset        = "reset"            // the connection broke before a response
+	RetryTimeout      = "timeout"          // the response did not begin in time
+	RetryGatewayError = "gateway-error"    // the status is 502, 503 or 504
+	RetryUnavailable  = "grpc-unavailable" // the response is only the gRPC status UNAVAILABLE
+)
+
+// Retries says when a request that has been sent is retried.
+type Retries struct {
+	Attempts int
+	// RetryOn is sorted. The default omits grpc-unavailable, because such a call may have run.
+	RetryOn []string
+}
+
+func (r *Retries) decode(o *object) {
+	o.integer("attempts", &r.Attempts, 0, 5).or(1).doc("Maximum number of retries of a request.")
+	reasons := []string{RetryGatewayError, RetryUnavailable, RetryReset, RetryTimeout}
+	read(o, "retry_on", &r.RetryOn, form{is: aWord, words: reasons, list: len(reasons)}, listOf(parseWord)).
+		or([]string{RetryGatewayError, RetryReset, RetryTimeout}).
+		notEmpty("an empty list", "at least one reason, or attempts: 0").doc("Failures that are retried.")
+	r.RetryOn = slices.Compact(slices.Sorted(slices.Values(r.RetryOn)))
+	o.planned("budget", "backoff")
+}
+
+// UpstreamKind says where a route's endpoints come from.
+type UpstreamKind uint8
+
+// The kinds of upstreams.
+const (
+	UpstreamUnknown UpstreamKind = iota
+	UpstreamService              // a service of the registry
+	UpstreamDNS                  // a URL whose host is an IP address or is resolved by DNS
+)
+
+// UpstreamRef is a route's upstream.
+type UpstreamRef struct {
+	Kind UpstreamKind
+	Text string // as written in the document
+	// Host (lower case, without brackets), Port and Protocol are set for UpstreamDNS. The
+	// service's name is then host:port, which no registered service can have.
+	Host     string
+	Port     uint16
+	Protocol federation.Protocol
+}
+
+// readUpstream reads a route's upstream and returns its service, or one with defaults if
+// there is no Service document. A URL whose host is a declared service means that service,
+// whatever its port.
+func (b *setBuilder) readUpstream(o *object, r *Route) *service {
+	const rule = "a service's name, or scheme://host:port without a path, where the scheme is http, https, h2c or h2"
+	r.Upstream.Kind = UpstreamService
+	k := o.text("upstream", &r.Upstream.Text).required(rule).doc("Where requests go: a service's name, or a URL like http://host:port without a path.")
+	switch u, isURL := parseUpstreamURL(r.Upstream.Text); {
+	case !k.accepted():
+	case federation.ValidName(r.Upstream.Text):
+		if r.Service = r.Upstream.Text; b.services[r.Service] == nil {
+			b.rejectUndeclared(k, r.Service, "a Service document of that name, or a URL such as http://host:port")
+		}
+	case !k.expect(isURL, rule):
+	case b.services[u.Host] != nil:
+		r.Service = u.Host
+	default:
+		r.Upstream, r.Service = u, net.JoinHostPort(u.Host, strconv.Itoa(int(u.Port)))
+		k.expect(cmp.Or(b.protocols[r.Service], u.Protocol) == u.Protocol, "the scheme that other routes use for this host and port")
+		b.protocols[r.Service] = u.Protocol
+	}
+	return cmp.Or(b.services[r.Service], &service{Service: new(federation.Service), policy: DefaultServicePolicy()})
+}
+
+var upstreamSchemes = map[string]federation.Protocol{
+	"http": federation.HTTP1, "https": federation.HTTPS, "h2c": federation.H2C, "h2": federation.H2,
+}
+
+func parseUpstreamURL(text string) (UpstreamRef, bool) {
+	u, err := url.Parse(text)
+	if err != nil || upstreamSchemes[u.Scheme] == "" || !isOrigin(u) || u.ForceQuery || strings.HasSuffix(u.Host, ":") {
+		return UpstreamRef{}, false
+	}
+	ref := UpstreamRef{Kind: UpstreamDNS, Text: text, Host: canonicalName(u.Hostname()), Protocol: upstreamSchemes[u.Scheme]}
+	port, err := strconv.ParseUint(cmp.Or(u.Port(), ref.defaultPort()), 10, 16)
+	ref.Port = uint16(port)
+	return ref, err == nil && port != 0 && validHost(ref.Host)
+}
+
+func (u *UpstreamRef) defaultPort() string {
+	if u.Protocol.TLS() {
+		return "443"
+	}
+	return "80"
+}
