@@ -13,8 +13,8 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// ConnectTimeouts returns the time limits of x for connecting to the endpoint and for the
-// TLS handshake that follows. If handshake is 0, there is none or accept includes it.
+// ConnectTimeouts returns the timeouts of x for the TCP connection and for the TLS
+// handshake. If handshake is 0, there is no TLS or accept includes it.
 func (o *TransportOptions) ConnectTimeouts(x *exchange.Exchange) (accept, handshake time.Duration) {
 	if o.TLS != nil {
 		handshake = x.Timeouts.TLS
@@ -37,7 +37,7 @@ func (o *TransportOptions) ConnectFor(x *exchange.Exchange) (net.Conn, *exchange
 	}
 	accept, handshake := o.ConnectTimeouts(x)
 	conn, failure := o.Connect(ctx, accept, handshake, "")
-	_ = x.Await(nil) // it fails for a non-nil argument only
+	_ = x.Await(nil) // Await(nil) cannot fail
 	if failure == nil {
 		return conn, nil
 	}
@@ -45,13 +45,14 @@ func (o *TransportOptions) ConnectFor(x *exchange.Exchange) (net.Conn, *exchange
 		return nil, exchange.Cancelled(cause, exchange.PhaseConnect, false)
 	}
 	if ctx.Err() != nil {
-		// The exchange reached its deadline before the endpoint's time was up.
+		// The exchange's deadline expired before the connect timeout.
 		failure.Fault = exchange.FaultGateway
 	}
 	return nil, failure
 }
 
-// Dial opens a connection within the times that [Dialer.ConnectTimeouts] returns.
+// Connect opens a connection within the given timeouts. If protocol is not empty, a TLS
+// endpoint must negotiate it (RFC 7301).
 func (o *TransportOptions) Connect(ctx context.Context, accept, handshake time.Duration, protocol string) (net.Conn, *exchange.Error) {
 	conn, err := o.open(ctx, accept, handshake, protocol)
 	if err == nil {
@@ -69,7 +70,7 @@ func (o *TransportOptions) Connect(ctx context.Context, accept, handshake time.D
 	return nil, failure
 }
 
-// dialing is what a cancellation interrupts while a connection is opened.
+// dialing lets a cancellation interrupt a connection attempt.
 type dialing struct{ cancel context.CancelFunc }
 
 // Interrupt implements [exchange.Interrupter].
@@ -93,7 +94,7 @@ func (o *TransportOptions) open(ctx context.Context, accept, handshake time.Dura
 		err = fmt.Errorf("endpoint does not negotiate %s", protocol)
 	}
 	if err != nil {
-		_ = conn.Close() // err says why
+		_ = conn.Close()
 		return nil, fmt.Errorf("%w: %w", exchange.ErrHandshake, err)
 	}
 	return secure, nil

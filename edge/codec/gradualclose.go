@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// GradualClose spreads the end of a server's kept connections over a period, so that
-// their clients do not all connect again at once. The later in the period a connection
-// is opened, the more likely it is due at once, as with Envoy's gradual drain. Times are
-// those of the server's engine. The zero value ends none.
+// GradualClose spreads the closing of a server's connections over a period, so that their
+// clients do not all reconnect at once. The later in the period a connection is opened,
+// the more likely it is due at once, as with Envoy's gradual drain. It uses engine time.
+// The zero value closes no connection.
 type GradualClose struct{ from, period atomic.Int64 }
 
 // Start makes all connections due one after another within period from now on. A
@@ -19,8 +19,7 @@ func (g *GradualClose) Start(now int64, period time.Duration) {
 	g.from.Store(now)
 }
 
-// Due reports whether the connection with this number is to end after the response
-// that is being sent. Numbers are given in order.
+// Due reports whether a connection must close after its current response. conn is a sequential ID.
 func (g *GradualClose) Due(conn uint64, now int64) bool {
 	from := g.from.Load()
 	return from != 0 && now-from >= g.after(conn)

@@ -12,11 +12,11 @@ const interimRate = 256 << 10
 // zero value is ready for one request.
 type InterimBudget struct {
 	bytes int64
-	since int64 // the time of the first one
+	since int64 // arrival of the first interim response
 }
 
-// Spend counts an interim response of n bytes that came at now, in nanoseconds
-// of any clock. It reports false if there were too many.
+// Spend counts an interim response of n bytes that came at now, in nanoseconds of any
+// clock. It returns false if there were too many.
 func (b *InterimBudget) Spend(n int, now int64) bool {
 	if b.bytes == 0 {
 		b.since = now

@@ -2,20 +2,19 @@ package codec
 
 import "time"
 
-// Pace bounds how long the sender of a body may keep its reader waiting: for Idle at
-// once, and for less the longer it has taken before. Each Rate bytes give a second back.
-// So a body ends if nothing of it comes for Idle, or if it is slower than Rate for
-// longer. (Apache's mod_reqtimeout counts in the same way.)
+// Pace enforces an idle timeout and a minimum rate on a body, like Apache's
+// mod_reqtimeout. The sender has a budget of Idle. Waiting uses it up, and every Rate
+// bytes restore one second.
 //
-// Only the time that the reader waits counts: a sender is not slow because the reader is.
+// Only the time that the reader waits counts, so a slow reader does not harm the sender.
 type Pace struct {
-	Idle time.Duration // 0: for ever
-	Rate int           // in bytes a second; 0: none
+	Idle time.Duration // 0 means no limit
+	Rate int           // in bytes per second; 0 means no minimum
 
-	spent time.Duration // what the sender has used of Idle
+	spent time.Duration // the used part of Idle
 }
 
-// Left returns how long the sender may take for its next bytes; 0 means for ever.
+// Left returns how long the sender may take for its next bytes; 0 means no limit.
 func (p *Pace) Left() time.Duration {
 	if p.Idle <= 0 {
 		return 0
@@ -23,7 +22,7 @@ func (p *Pace) Left() time.Duration {
 	return max(p.Idle-p.spent, 1)
 }
 
-// Received notes that n bytes have come after the reader had waited for them.
+// Received records that n bytes have arrived after the reader had waited for them.
 func (p *Pace) Received(n int, waited time.Duration) {
 	if p.Rate > 0 {
 		p.spent = max(0, p.spent+waited-time.Duration(n)*time.Second/time.Duration(p.Rate))

@@ -2,8 +2,7 @@ package exchange
 
 import "io"
 
-// BytesBody is a body that is in memory already: the gateway's own answers.
-// The zero value is an empty body.
+// BytesBody is a body in memory, such as a local reply. The zero value is empty.
 type BytesBody struct {
 	data []byte
 	sent bool

@@ -2,25 +2,23 @@ package exchange
 
 import "sync"
 
-// Interrupter ends a wait that is under way, from another goroutine: a
-// transport's connection on which a response is awaited. Interrupt may be
-// called more than once, must not block and must not call the exchange back:
-// it runs under the exchange's lock.
+// Interrupter ends a wait from another goroutine, for example the wait for a response.
+// Interrupt may be called more than once. It runs under the exchange's lock, so it must
+// not block or call the exchange.
 type Interrupter interface {
 	Interrupt()
 }
 
-// cancellation carries the word that nobody wants the exchange's result any
-// more, without a context and its allocations.
+// cancellation cancels an exchange without the allocations of a context.
 type cancellation struct {
 	mu          sync.Mutex
 	cause       error       // mu
-	interrupter Interrupter // mu; what waits now
+	interrupter Interrupter // mu; the current wait
 }
 
-// Cancel ends the exchange from another goroutine: the client went away, or
-// its edge declared the endpoint's zone dead. The first cause stays. It may be
-// called at any time between Serve and Done.
+// Cancel ends the exchange from another goroutine, for example because the client has
+// gone. Only the first cause is kept. It may be called at any time between Serve and
+// Done.
 func (c *cancellation) Cancel(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -28,24 +26,22 @@ func (c *cancellation) Cancel(cause error) {
 		return
 	}
 	c.cause = cause
-	// Under the lock, unlike other calls out: once Await(nil) has returned,
-	// no interruption may still be on its way, because the connection then
-	// serves another exchange.
+	// The lock stays held: after Await(nil), the connection may serve another exchange, which
+	// must not get a late interruption.
 	if c.interrupter != nil {
 		c.interrupter.Interrupt()
 	}
 }
 
-// Cause is why the exchange was cancelled; nil when it was not.
+// Cause returns why the exchange was cancelled, or nil.
 func (c *cancellation) Cause() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cause
 }
 
-// Await registers what a cancellation interrupts from now on; nil
-// unregisters, after which nothing is interrupted any more. When the exchange
-// is cancelled already it registers nothing and returns the cause.
+// Await registers w to be interrupted by a cancellation. Await(nil) unregisters it. If
+// the exchange is already cancelled, Await does not register w and returns the cause.
 func (c *cancellation) Await(w Interrupter) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +52,7 @@ func (c *cancellation) Await(w Interrupter) error {
 	return nil
 }
 
-// ClearCancel forgets the cause, for another attempt by the handler or for
-// the next request of the connection.
+// ClearCancel resets the cancellation for another attempt or the next request.
 func (c *cancellation) ClearCancel() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Phase is how far an exchange had come when it failed.
+// Phase is the step in which an exchange failed.
 type Phase uint8
 
 // The phases, in order.
@@ -22,24 +22,23 @@ const (
 
 var phaseNames = [...]string{"unknown", "parse", "connect", "send", "await", "receive", "respond", "tunnel"}
 
-// String is the name used in logs.
+// String returns the name used in logs.
 func (p Phase) String() string { return nameOf(phaseNames[:], p) }
 
-// Fault is whose failure it was. Only FaultUpstream counts against an
-// endpoint's health.
+// Fault is the party that caused a failure. Only FaultUpstream counts against an endpoint's health.
 type Fault uint8
 
-// Whose failure it was.
+// The parties.
 const (
 	FaultUnknown  Fault = iota
 	FaultClient         // malformed, too slow, gone
 	FaultUpstream       // refused, reset, malformed, too slow
-	FaultGateway        // ours: a limit, a shutdown, a cancellation by the gateway
+	FaultGateway        // a limit, a shutdown, a cancellation by the gateway
 )
 
 var faultNames = [...]string{"unknown", "client", "upstream", "gateway"}
 
-// String is the name used in logs.
+// String returns the name used in logs.
 func (f Fault) String() string { return nameOf(faultNames[:], f) }
 
 func nameOf[T ~uint8](names []string, value T) string {
@@ -54,34 +53,32 @@ type Error struct {
 	Phase   Phase
 	Fault   Fault
 	Timeout bool
-	// Wrote: at least one byte of the request may have reached the endpoint.
-	// While false, the attempt may be repeated for any method.
+	// Wrote: at least one byte of the request may have reached the endpoint. If it is false,
+	// the attempt can be retried for any method.
 	Wrote bool
-	// Reused: the connection had been idle before this exchange, or an HTTP/2
-	// endpoint refused the stream. Together with Wrote and no byte of a response,
-	// the endpoint has mostly closed an idle connection at the wrong moment.
+	// Reused: the connection had been idle before this exchange, or an HTTP/2 endpoint
+	// refused the stream. With Wrote and without a response, the likely cause is that the
+	// endpoint closed the idle connection just as the request was sent.
 	Reused bool
-	// RetrySame: the request may be sent to the same endpoint again, over another
-	// connection, because the endpoint has worked on this one.
+	// RetrySame: the request may be retried on another connection to the same endpoint,
+	// because this connection has worked before.
 	RetrySame bool
-	// Shared: one event (a broken connection, a failed dial) failed several
-	// exchanges, and another exchange has already reported it. Or the endpoint
-	// ended the connection because of one request on it, or its response has fields
-	// that cannot be passed on and may repeat what the client sent. Errors with this
-	// mark do not count against the endpoint.
+	// Shared: the error does not count against the endpoint. There are three cases. One event
+	// (a broken connection, a failed dial) failed several exchanges, and another has reported
+	// it. The endpoint closed the connection because of a single request. Or the response has
+	// invalid fields, which may echo the client's input.
 	Shared bool
-	// Status is what the client is to be told, when this error decides it
-	// (400, 408, 413, 431, ...); 0 otherwise.
+	// Status is the status for the client (400, 408, 413, 431, ...), or 0 if the handler chooses it.
 	Status int
 	Err    error
 }
 
-// Error says what failed, in which phase and whose fault it was.
+// Error returns the phase, the party at fault and the cause.
 func (e *Error) Error() string {
 	return fmt.Sprintf("%s (%s's fault): %v", e.Phase, e.Fault, e.Err)
 }
 
-// Unwrap is the cause.
+// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
 // ErrorOrNil returns e as an error, which equals nil if e is nil.
@@ -92,36 +89,33 @@ func (e *Error) ErrorOrNil() error {
 	return e
 }
 
-// How a codec's waits end. Reads and writes of a [Tunnel] return these, too.
+// Errors that end a codec's waits, including the reads and writes of a [Tunnel].
 var (
 	ErrTimeout     = errors.New("timed out")
 	ErrInterrupted = errors.New("interrupted")
 )
 
-// Causes that a gateway decides on.
+// Causes that the gateway distinguishes.
 var (
 	// ErrClientGone: the client closed its connection or reset its stream.
 	ErrClientGone = errors.New("client went away")
-	// ErrUnreachable: nobody could connect to the endpoint any more while the
-	// request waited for its answer.
+	// ErrUnreachable: the endpoint stopped accepting connections while the request waited for its response.
 	ErrUnreachable = errors.New("endpoint unreachable")
-	// ErrZoneLost: the endpoint's zone was declared dead while it worked.
+	// ErrZoneLost: the endpoint's zone was declared dead during the request.
 	ErrZoneLost = errors.New("zone lost")
-	// ErrDrained: the endpoint drains, and the exchange lasted for longer than
-	// it was granted.
+	// ErrDrained: the exchange outlasted the endpoint's drain timeout.
 	ErrDrained = errors.New("endpoint drained")
 	// ErrPoolExhausted: the endpoint's connection limit is reached.
 	ErrPoolExhausted = errors.New("connection limit reached")
 	// ErrPanicked: the gateway panicked while it handled the exchange.
-	ErrPanicked = errors.New("the gateway panicked over this request")
-	// ErrHandshake: the endpoint was connected to, but the TLS handshake failed.
+	ErrPanicked = errors.New("the gateway panicked while handling this request")
+	// ErrHandshake: the TCP connection was established, but the TLS handshake failed.
 	ErrHandshake = errors.New("tls handshake")
 	// ErrClosed: the transport has been closed.
 	ErrClosed = errors.New("transport closed")
 )
 
-// Cancelled is the error of an attempt that a cancellation ended; wrote is
-// [Error.Wrote].
+// Cancelled returns the error of a cancelled attempt. wrote is [Error.Wrote].
 func Cancelled(cause error, phase Phase, wrote bool) *Error {
 	fault := FaultGateway
 	if errors.Is(cause, ErrClientGone) {
@@ -130,8 +124,7 @@ func Cancelled(cause error, phase Phase, wrote bool) *Error {
 	return &Error{Phase: phase, Fault: fault, Wrote: wrote, Err: cause}
 }
 
-// AsError returns the [*Error] in err's chain; an error of any other kind
-// becomes one of the gateway's own, with nothing known about it.
+// AsError returns the [*Error] in err's chain. It wraps any other error as the gateway's fault.
 func AsError(err error) *Error {
 	if err == nil {
 		return nil

@@ -1,15 +1,14 @@
-// Package exchange is one request and its response, whatever protocol carries
-// them: heads, pull bodies, trailers, interim responses and tunnels.
+// Package exchange represents one request and its response, independent of the protocol:
+// heads, pull bodies, trailers, interim responses and tunnels.
 //
-// A downstream codec parses a request into an [Exchange], calls
-// [Handler.Serve], writes the response found there and calls [Handler.Done].
-// The handler fills the response, usually by giving the exchange to the
-// [Transport] of an endpoint. Neither side knows the other's protocol.
+// A downstream codec parses a request into an [Exchange], calls [Handler.Serve], writes
+// the response found there and calls [Handler.Done]. The handler fills the response,
+// usually by giving the exchange to the [Transport] of an endpoint. Neither side knows
+// the other's protocol.
 //
-// Bodies are pulled: the transport pulls the request's body from the
-// downstream codec, the codec pulls the response's body from the transport.
-// What is not pulled is not read from the wire, so memory stays bounded and
-// back pressure reaches the sender.
+// Bodies are pulled: the transport pulls the request's body from the downstream codec,
+// the codec pulls the response's body from the transport. Bytes are read from the wire
+// only as they are pulled, so memory stays bounded and back pressure reaches the sender.
 package exchange
 
 import (
@@ -31,7 +30,7 @@ const (
 
 var protoNames = [...]string{"unknown", "HTTP/1.0", "HTTP/1.1", "HTTP/2"}
 
-// String is the version as access logs write it: "HTTP/1.1".
+// String returns the version as written in access logs, such as "HTTP/1.1".
 func (p Proto) String() string { return nameOf(protoNames[:], p) }
 
 // Request is the client's request. Strings may be views into a buffer of the
@@ -41,54 +40,46 @@ type Request struct {
 	Scheme    string // "http" or "https", as the client used it
 	Authority string // host with optional port, as received
 	Path      string // begins with "/", or is "*" for OPTIONS; not decoded
-	Query     string // what follows the first "?", without it
-	HasQuery  bool   // there was a "?", perhaps with nothing behind it
+	Query     string // the part after the first "?"
+	HasQuery  bool   // the target has a "?", even if Query is empty
 	Proto     Proto
 
-	// Header is without the fields that frame the message or belong to one
-	// connection (Connection and what it names, Keep-Alive,
-	// Transfer-Encoding, TE, Trailer, Upgrade, Proxy-*, Content-Length,
-	// Host, Expect): the codecs take and write those themselves.
+	// Header excludes the framing and hop-by-hop fields, which the codecs handle: Connection
+	// and the fields it names, Keep-Alive, Transfer-Encoding, TE, Trailer, Upgrade, Proxy-*,
+	// Content-Length, Host and Expect.
 	Header Fields
 
-	// Body is nil when the request has none. One whose Next may wait also
-	// implements [Stopper], so that a transport that has given the
-	// request up can end a pull that is under way on another goroutine. Whoever
-	// wraps a body passes StopPulls on.
+	// Body is nil if the request has none. If Next may wait, the body also implements
+	// [Stopper], so that a transport can abandon a pull in progress. Wrappers must forward
+	// StopPulls.
 	Body Body
-	// ContentLength is the body's length in bytes, 0 without a body, -1 when
-	// it is not known beforehand.
+	// ContentLength is the body's length in bytes: 0 without a body, -1 if unknown.
 	ContentLength int64
 	// ExpectContinue: the client waits for 100 (Continue) before it sends
 	// the body; the codec sends it at the first pull.
 	ExpectContinue bool
-	// Upgrade is the protocol the client wants to switch to ("websocket"),
-	// empty for none.
+	// Upgrade is the protocol that the client requests ("websocket"), or empty.
 	Upgrade string
 	// TETrailers: the client said that it accepts trailers ("TE: trailers").
 	TETrailers bool
-	// Trailer is the value of the client's Trailer field, which names the fields
-	// that follow the body; empty: none.
+	// Trailer is the value of the Trailer field, which announces trailers, or empty.
 	Trailer string
 }
 
-// Response is what the client gets. The handler, or the transport for it,
-// fills it in.
+// Response is the response for the client. The handler or a transport fills it in.
 type Response struct {
 	Status int // 200 to 599, or 101 with a Tunnel
-	// Header is without framing and connection fields, as in Request.
+	// Header excludes framing and hop-by-hop fields, as in Request.
 	Header Fields
-	// Body is nil when the response has none. One that ends at
-	// [Exchange.Deadline] also implements [DeadlineSetter].
+	// Body is nil when the response has none. If [Exchange.Deadline] limits it, it also
+	// implements [DeadlineSetter].
 	//
-	// The codec pulls it to io.EOF even if all announced bytes have come: until
-	// then the endpoint may still be at work, which Close would cancel. A response
-	// to HEAD, a 204 or a 304 therefore has a Body, without bytes, if the endpoint
-	// has not ended it yet.
+	// The codec pulls it to io.EOF even if all announced bytes have arrived: until then the
+	// endpoint may still be at work, which Close would cancel. A response to HEAD, a 204 or a
+	// 304 therefore has a Body, without bytes, if the endpoint has not ended it yet.
 	Body Body
-	// ContentLength is the body's length in bytes or -1 when it is not known
-	// beforehand. In an answer to HEAD and in a 304 it is what the upstream
-	// announced, -1 when it announced nothing.
+	// ContentLength is the body's length in bytes, or -1 if unknown. For HEAD and status 304,
+	// it is the length that the endpoint announced, or -1.
 	ContentLength int64
 	// Tunnel is set with status 101: from then on bytes flow both ways
 	// until both sides have ended.
@@ -141,17 +132,16 @@ type Body interface {
 	Close() error
 }
 
-// Receiver is a request body that can come before the request is sent on.
+// Receiver is a request body that can be buffered before the request is forwarded.
 type Receiver interface {
-	// Receive waits for the whole body if that takes no more memory than the request has
-	// already. [Body.Buffered] returns it then. It leaves any other body as it is. An
-	// error is an [*Error] and final.
+	// Receive waits for the whole body if that needs no additional memory. [Body.Buffered]
+	// then returns it. Other bodies are left unchanged. An error is an [*Error] and final.
 	Receive() error
 }
 
 // Stopper is a request body whose pulls another goroutine can stop.
 type Stopper interface {
-	// StopPulls(true) makes pulls fail, also one that waits. StopPulls(false) allows
+	// StopPulls(true) makes pulls fail, including one that waits. StopPulls(false) allows
 	// them again: if no piece was pulled, the body can go to another endpoint.
 	StopPulls(stop bool)
 }
@@ -163,47 +153,44 @@ type Restarter interface {
 	Restarts() bool
 }
 
-// DeadlineSetter is a response body that ends at a deadline, which a handler may
-// change before the body is pulled: an answer that turns out to be a stream
-// lasts as long as it has something to say.
+// DeadlineSetter is a response body whose deadline the handler may change before the
+// first pull, for example because the response turns out to be a stream.
 type DeadlineSetter interface {
 	// SetDeadline replaces the exchange's deadline; the zero time is none.
 	SetDeadline(t time.Time)
 }
 
-// Waiter is a body that knows whether its next piece, or its end, has arrived. A
-// codec asks before each pull, so that it writes what it has queued if the pull
-// would wait, and only then.
+// Waiter is a body that knows whether its next piece, or its end, has arrived. Codecs use
+// it to flush only before a pull that would wait.
 type Waiter interface {
 	// Waits reports whether Next would wait.
 	Waits() bool
 }
 
-// MayWait reports whether a pull from body may wait. A body that is no [Waiter]
-// may always do so.
+// MayWait reports whether a pull may wait. It returns true if body is not a [Waiter].
 func MayWait(body Body) bool {
 	waiter, ok := body.(Waiter)
 	return !ok || waiter.Waits()
 }
 
-// Tunnel is the upstream's side of a switched connection (WebSocket). Read
-// and Write may be used by two goroutines at once; Close ends both.
+// Tunnel is the upstream's side of an upgraded connection (WebSocket). Read and Write may
+// be used by two goroutines at once; Close ends both.
 type Tunnel interface {
 	Read(p []byte) (int, error)
 	Write(p []byte) (int, error)
-	// CloseWrite tells the far side that nothing more comes from here.
+	// CloseWrite closes the sending direction.
 	CloseWrite() error
 	Close() error
 }
 
-// Timeouts bound one attempt at an upstream. Zero means no bound of its own.
+// Timeouts limit one attempt at an endpoint. A value of 0 is unset.
 type Timeouts struct {
 	Connect time.Duration // until a connection is established
 	TLS     time.Duration // until its TLS handshake is over; 0: Connect includes it
 	Head    time.Duration // from the request sent to the response head
 	Idle    time.Duration // without a piece of a body or a tunnel in either direction
-	// Body is between two pieces of the request's body, for exchanges whose
-	// client may be silent for long; 0: what the codec allows every client.
+	// Body limits the time between two pieces of the request body, for clients that may be
+	// silent for long. Defaults to the server's body timeout.
 	Body time.Duration
 }
 
@@ -217,7 +204,7 @@ func (t *Timeouts) IdleOr(fallback time.Duration) time.Duration {
 
 // Conn describes the client's connection.
 type Conn struct {
-	ID     uint64         // unique in this process
+	ID     uint64         // unique per listener
 	Remote netip.AddrPort // the peer, or the client that PROXY protocol names
 	Local  netip.AddrPort
 	TLS    *tls.ConnectionState // nil on cleartext
@@ -229,26 +216,24 @@ type Interim interface {
 	WriteInterim(status int, header *Fields) error
 }
 
-// Exchange is one request and its response. A codec owns it and uses it again
-// for the next request of the connection.
+// Exchange is one request and its response. A codec owns it and reuses it for later requests.
 type Exchange struct {
 	Request  Request
 	Response Response
 	Conn     *Conn
 	Timeouts Timeouts
-	// Deadline ends every wait of the exchange, up to the response's last byte;
-	// zero means none. Tunnels end it, and a [DeadlineSetter] may get another one.
+	// Deadline limits every wait up to the response's last byte. Zero means none. It does not
+	// apply to tunnels, and a [DeadlineSetter] can replace it.
 	Deadline time.Time
-	// NewConn makes an HTTP/1 transport open a connection, because an idle one has
-	// failed the exchange and the others may be as dead.
+	// NewConn makes an HTTP/1 transport open a connection, because an idle one has failed the
+	// exchange and the others may be dead too.
 	NewConn bool
 	// Start is when the first byte of the request was seen.
 	Start time.Time
 	// Interim is nil when the client cannot take interim responses (HTTP/1.0).
 	Interim Interim
-	// State is the handler's own; codecs keep it from one use of this
-	// Exchange to the next, of this or another connection, so that a handler
-	// can use its memory again.
+	// State belongs to the handler. Codecs keep it when they reuse the Exchange, on any
+	// connection, so that the handler can reuse its memory.
 	State any
 
 	// RequestBytes and ResponseBytes count body bytes read from and written
@@ -290,11 +275,11 @@ type Releaser interface {
 	Release()
 }
 
-// Keep makes r last until the exchange is over: a transport whose response
-// fields are views into a buffer of its own lends the buffer this way.
+// Keep defers the release of r until the exchange is over. A transport uses it for the
+// buffer that the response's fields point into.
 func (x *Exchange) Keep(r Releaser) { x.kept = append(x.kept, r) }
 
-// Release gives back what was kept, latest first. The codec calls it after
+// Release releases everything passed to Keep, latest first. The codec calls it after
 // [Handler.Done]. A handler calls it only if it drops every response so far.
 func (x *Exchange) Release() {
 	for i := len(x.kept) - 1; i >= 0; i-- {
@@ -306,23 +291,22 @@ func (x *Exchange) Release() {
 
 // Transport sends an exchange to one endpoint.
 type Transport interface {
-	// RoundTrip sends x.Request and fills x.Response as far as the head;
-	// the body is pulled by whoever writes the response. It waits for
-	// nothing past x.Deadline, x.Timeouts and the exchange's cancellation.
+	// RoundTrip sends x.Request and fills x.Response with the response head. The body is
+	// pulled later. x.Deadline, x.Timeouts and cancellation limit all waits.
 	//
-	// A non-nil error is an [*Error]. Its Wrote says whether a byte of the request
-	// was written. While that is false, the request can be sent again: its body has
-	// not been pulled, or x.Request.Body is now a copy or a [Restarter].
+	// A non-nil error is an [*Error]. Its Wrote says whether a byte of the request was
+	// written. While that is false, the request can be sent again: its body has not been
+	// pulled, or x.Request.Body is now a copy or a [Restarter].
 	RoundTrip(x *Exchange) error
 }
 
-// Handler decides what a request is answered with.
+// Handler answers requests.
 type Handler interface {
 	// Serve fills x.Response. It runs on the goroutine of the connection (or
 	// stream) and must not keep x or anything in it after Done.
 	Serve(x *Exchange)
-	// Done follows each Serve exactly once, after the response was written
-	// completely (err nil) or could not be (an [*Error] with whose fault it
-	// was). The response's body and tunnel are closed by then.
+	// Done is called exactly once after each Serve. err is nil if the response was written
+	// completely, and an [*Error] otherwise. The response's body and tunnel are already
+	// closed.
 	Done(x *Exchange, err error)
 }

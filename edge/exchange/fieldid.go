@@ -45,14 +45,12 @@ const (
 	fieldCount
 )
 
-// FieldLookalike is a name that is not well known, but may pass for one that
-// is: servers that hand fields on as variables (CGI, WSGI, PHP) write whatever
-// is neither letter nor digit as "_", so that "x_real.ip" becomes the same
-// variable as "X-Real-IP".
+// FieldLookalike is a name that a server may confuse with a well-known one. CGI, WSGI and
+// PHP replace every character except letters and digits by "_", so "x_real.ip" becomes
+// the same variable as "X-Real-IP".
 const FieldLookalike = fieldCount
 
-// fieldNames holds, at each id, the spelling used when the gateway itself
-// writes the field.
+// fieldNames holds the spelling that the gateway writes for each ID.
 var fieldNames = [fieldCount]string{
 	FieldOther:              "",
 	FieldHost:               "Host",
@@ -92,9 +90,8 @@ var fieldNames = [fieldCount]string{
 	FieldRateLimitRemaining: "X-RateLimit-Remaining",
 }
 
-// fieldSlots finds the only id a name can have by its length and its outer
-// letters, so that a lookup costs one comparison. A test holds that no two
-// names share a slot.
+// fieldSlots is a perfect hash table of the names, so a lookup costs one comparison. A
+// test checks that no two names share a slot.
 var fieldSlots = func() (slots [256]FieldID) {
 	for id := FieldOther + 1; id < fieldCount; id++ {
 		slots[fieldSlot(fieldNames[id])] = id
@@ -102,14 +99,14 @@ var fieldSlots = func() (slots [256]FieldID) {
 	return slots
 }()
 
-// fieldSlot hashes a name of at least two bytes. Setting 0x20 folds letter
-// case; what else it folds together, the comparison tells apart.
+// fieldSlot hashes a name of at least two bytes. Setting 0x20 folds letter case. The
+// comparison in LookupField resolves any collision.
 func fieldSlot(name string) uint8 {
 	n := len(name)
 	return uint8(n) + (name[0] | 0x20) + (name[n-2]|0x20)*3 + (name[n-1]|0x20)*5
 }
 
-// String is the spelling the gateway writes.
+// String returns the spelling that the gateway writes.
 func (id FieldID) String() string {
 	if id >= fieldCount {
 		return ""
@@ -133,13 +130,12 @@ func LookupField(name string) FieldID {
 	case EqualFold(known, name):
 		return id
 	}
-	// The outer letters of well-known names are no dashes, so that a lookalike
-	// has the slot of its model.
+	// fieldSlot uses no dash of a well-known name, so a lookalike has the same slot.
 	return FieldLookalike
 }
 
-// Lookalike reports whether a name is known in any letter case, with anything
-// but a letter or digit in the place of each "-".
+// Lookalike reports whether name equals known, ignoring letter case. Any character except
+// a letter or digit matches a "-" in known.
 func Lookalike(known, name string) bool {
 	if len(known) != len(name) {
 		return false

@@ -11,12 +11,10 @@ import "slices"
 type Field struct {
 	Name  string
 	Value string
-	// ID is the well-known name that Name is, [FieldLookalike] when it could
-	// pass for one, or [FieldOther].
+	// ID is the result of [LookupField] for Name.
 	ID FieldID
-	// Valid is set by the codec that read the field: HTTP allows its name and its
-	// value, so codecs write it without checking it again. Whoever changes a field
-	// in place clears it.
+	// Valid means that a codec has validated the name and the value, so they are written
+	// without another check. Code that changes a field in place must clear it.
 	Valid bool
 }
 
@@ -29,15 +27,13 @@ type Fields struct {
 // Reset empties the list and keeps its memory.
 func (f *Fields) Reset() { clear(f.list); f.list = f.list[:0] }
 
-// Len is the number of fields, counting repeated names each time.
+// Len returns the number of fields, counting repeated names each time.
 func (f *Fields) Len() int { return len(f.list) }
 
-// At returns the field at position i, 0 <= i < Len. The pointer is good until
-// the list changes.
+// At returns the field at position i, 0 <= i < Len. The pointer is valid until the list changes.
 func (f *Fields) At(i int) *Field { return &f.list[i] }
 
-// All is the list itself, in order, for reading and for changing values in
-// place. It is good until the list changes.
+// All returns the list itself, not a copy. It is valid until the list changes.
 func (f *Fields) All() []Field { return f.list }
 
 // Append adds a field whose well-known id the caller has looked up already.
@@ -70,7 +66,7 @@ func (f *Fields) GetName(name string) (string, bool) {
 	return "", false
 }
 
-// Count is how many fields have a well-known name.
+// Count returns how many fields have a well-known name.
 func (f *Fields) Count(id FieldID) int {
 	n := 0
 	for i := range f.list {
@@ -102,8 +98,7 @@ func (f *Fields) DelName(name string) {
 	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return EqualFold(field.Name, name) })
 }
 
-// DelLike removes every field called name, in any letter case and with anything
-// but letters and digits in place of its dashes: see [FieldLookalike].
+// DelLike removes every field whose name is a [Lookalike] of name.
 func (f *Fields) DelLike(name string) {
 	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return Lookalike(name, field.Name) })
 }

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// KeepTrailers drops the fields that must not come in a trailer because they
-// frame, route, authenticate or modify the message: RFC 9110, section 6.5.1.
-// What a codec or the gateway looks for in a head, or could be taken for it, is
-// among them: behind a gateway nobody else vouches for it.
+// KeepTrailers drops the fields that must not come in a trailer because they frame,
+// route, authenticate or modify the message: RFC 9110, section 6.5.1. It also drops all
+// well-known fields and their lookalikes, because endpoints trust the gateway to have
+// checked them.
 func (f *Fields) KeepTrailers() {
 	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return field.ID != FieldOther || forbiddenTrailer(field.Name) })
 }

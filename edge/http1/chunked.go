@@ -6,13 +6,13 @@ import (
 	"github.com/grayfed/grayfed/edge/codec"
 )
 
-// chunkState is what a chunked body goes on with.
+// chunkState is the part of a chunked body that comes next.
 type chunkState uint8
 
 const (
 	chunkSize    chunkState = iota // a chunk's size line
-	chunkData                      // left bytes of data
-	chunkDataEnd                   // the line end behind the data
+	chunkData                      // the remaining inbound.left bytes of data
+	chunkDataEnd                   // the line end after the data
 	chunkTrailer                   // fields and an empty line
 )
 
@@ -35,9 +35,8 @@ func (in *inbound) nextChunked() ([]byte, error) {
 	}
 }
 
-// decodeAhead decodes what has arrived already, moving the data of its chunks
-// together, so that a small chunked body is known to be well formed, and can
-// be sent twice, before anything is done about the message.
+// decodeAhead decodes and joins the chunks that have already arrived. A small chunked
+// body is thus validated before the message is handled, and can be retried.
 func (in *inbound) decodeAhead() codec.Reason {
 	to := in.r
 	for !in.done {
@@ -55,8 +54,8 @@ func (in *inbound) decodeAhead() codec.Reason {
 	return codec.ReasonNone
 }
 
-// decode takes one step through buf[r:w]: it returns data, or that more bytes
-// are needed, or neither when a line was taken.
+// decode consumes one element of buf[r:w]. It returns data, or more if it needs more
+// bytes, or neither after a line.
 func (in *inbound) decode() (piece []byte, more bool, reason codec.Reason) {
 	b := in.buf[in.r:in.w]
 	switch in.state {
@@ -140,6 +139,6 @@ func (in *inbound) decodeTrailer(b []byte) (piece []byte, more bool, reason code
 	}
 	in.r += n
 	in.done = true
-	in.trailer.KeepTrailers() // framing fields were not among them in the first place
+	in.trailer.KeepTrailers() // parseFields has already removed the framing fields
 	return nil, false, codec.ReasonNone
 }

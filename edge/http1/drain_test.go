@@ -106,7 +106,7 @@ func TestDrainCutsWhatLasts(t *testing.T) {
 	rig, transport := newProxyRig(t, origin.address, func(_ *codec.ServerOptions, _ *codec.TransportOptions, p *proxy) { ended = outcomes(p) })
 	c := rig.dial()
 	c.send(get + "\r\n")
-	eventually(t, "the request is under way", func() bool { return origin.bytes.Load() > 0 })
+	eventually(t, "the request is in progress", func() bool { return origin.bytes.Load() > 0 })
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := rig.server.Drain(ctx); !errors.Is(err, context.Canceled) {

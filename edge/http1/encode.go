@@ -19,9 +19,8 @@ var statusLines = func() (lines [600]string) {
 	return lines
 }()
 
-// appendFields writes fields, without those that end at this hop and without
-// what would break the line it stands on: a handler's mistake must not split a
-// message in two.
+// appendFields appends fields, except hop-by-hop fields and those with control
+// characters. A handler's mistake must not split a message.
 func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) {
 	list := fields.All()
 	for i := range list {
@@ -94,7 +93,7 @@ func appendLastChunk(out []byte, trailer *exchange.Fields) []byte {
 	return appendSection(append(out, "0\r\n"...), trailer)
 }
 
-// chunkOverhead is the most that frames a chunk and ends a body without trailers.
+// chunkOverhead is the maximum size of a chunk's framing plus a last chunk without trailers.
 const chunkOverhead = 16 + len("\r\n\r\n0\r\n\r\n")
 
 // appendPiece writes a piece of a body, as a chunk if the body is chunked.

@@ -11,15 +11,14 @@ import (
 // maxNamed is how many field names a message's Connection fields may list.
 const maxNamed = 16
 
-// head is what the fields of a message say about its framing and its
-// connection: everything that is not passed on.
+// head holds a message's framing and hop-by-hop fields, which are not forwarded.
 type head struct {
 	codec.HopFields
 	codings   int // number of Transfer-Encoding fields
 	badCoding bool
 
 	closes, keepAlive, upgrades bool   // options of Connection
-	upgrade                     string // the only protocol of Upgrade, if there is one
+	upgrade                     string // value of the last Upgrade field
 	upgradeFields               int
 	teTrailers                  bool
 
@@ -30,13 +29,12 @@ type head struct {
 // reset empties h and keeps its memory.
 func (h *head) reset() { *h = head{named: h.named[:0]} }
 
-// needMore is returned by the parsers for a message that goes on beyond the
-// bytes at hand.
+// needMore is the length that the parsers return for an incomplete message.
 const needMore = 0
 
-// parseFields reads field lines from b[i:] up to and including the empty line.
-// It returns the index behind it, or needMore. Fields that frame the message
-// or belong to the connection go to h, the rest to f, as views into b.
+// parseFields reads field lines from b[i:] up to and including the empty line. It returns
+// the index after it, or needMore. Fields that frame the message or belong to the
+// connection go to h, the rest to f, as views into b.
 func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (int, codec.Reason) {
 	for count := 1; ; count++ {
 		start := i
@@ -72,8 +70,7 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 	}
 }
 
-// endOfFields judges what is not a name and a colon: the empty line that ends
-// the fields, or an error.
+// endOfFields handles a line without a name and a colon: it is the empty line or an error.
 func endOfFields(b []byte, i, start int) (int, codec.Reason) {
 	switch {
 	case i > start:
@@ -106,8 +103,8 @@ func badLineEnd(b []byte, i int) codec.Reason {
 	}
 }
 
-// addHopByHop notes a field that ends here. Faults are noted too and judged once all
-// fields are known, because what a fault is depends on the kind of message.
+// addHopByHop records a hop-by-hop field. Errors are evaluated after the last field,
+// because they depend on the kind of message.
 func (h *head) addHopByHop(field exchange.Field) {
 	value := field.Value
 	switch field.ID {
@@ -151,16 +148,16 @@ func (h *head) addConnection(value string) {
 	}
 }
 
-// dropNamed removes the fields that the sender's Connection names. Framing
-// fields are not among f and cannot be removed so.
+// dropNamed removes the fields that the sender's Connection names. Framing fields are not
+// in f, so Connection cannot remove them.
 func (h *head) dropNamed(f *exchange.Fields) {
 	for _, name := range h.named {
 		f.DelName(name)
 	}
 }
 
-// checkFraming checks what Content-Length and Transfer-Encoding say together; the
-// strictest reading of RFC 9112, section 6.3.
+// checkFraming validates Content-Length and Transfer-Encoding by the strictest reading of
+// RFC 9112, section 6.3.
 func (h *head) checkFraming(proto exchange.Proto) codec.Reason {
 	switch {
 	case h.codings > 0 && h.Lengths > 0:
@@ -175,14 +172,13 @@ func (h *head) checkFraming(proto exchange.Proto) codec.Reason {
 	return codec.ReasonNone
 }
 
-// persistent reports whether the sender lets the connection be used again.
+// persistent reports whether the sender allows reuse of the connection.
 func (h *head) persistent(proto exchange.Proto) bool {
 	return !h.closes && (proto == exchange.HTTP11 || h.keepAlive)
 }
 
-// upgradeProtocol is the protocol that a message asks for or agrees to; empty for
-// none. Only a single protocol name counts, and neither HTTP/2, whose frames
-// would pass unseen, nor TLS, whose ends would not be the intended ones.
+// upgradeProtocol returns the protocol that a message requests or accepts. It is empty
+// unless the message names exactly one, which [codec.MayUpgradeTo] allows.
 func (h *head) upgradeProtocol() string {
 	if !h.upgrades || h.upgradeFields != 1 {
 		return ""
@@ -193,5 +189,5 @@ func (h *head) upgradeProtocol() string {
 	return h.upgrade
 }
 
-// view is b as a string without a copy; it changes when b does.
+// view returns b as a string that shares its memory.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -16,7 +16,7 @@ const (
 	bodyNone       bodyKind = iota
 	bodyLength              // Content-Length
 	bodyChunked             // Transfer-Encoding: chunked
-	bodyUntilClose          // a response that the end of the connection ends
+	bodyUntilClose          // a response that ends when the connection closes
 )
 
 const (
@@ -28,20 +28,20 @@ const (
 	maxTrailerFields = 64
 )
 
-// inbound reads the body of one message from a socket, through the buffer
-// that holds the message's head: what is before floor are views in use.
+// inbound reads a message body into the buffer that holds the message's head. buf[:floor]
+// must not change, because the head's strings point into it.
 type inbound struct {
 	s    *sock
 	buf  []byte
 	r, w int // bytes received and not yet used: buf[r:w]
-	// ready is what was decoded ahead of its pull; it lies in buf before r.
+	// ready is the data that decodeAhead has decoded. It is in buf[:r].
 	ready []byte
 
 	floor int
 	kind  bodyKind
 	state chunkState
 	done  bool  // the body has ended; buf[r:w] is the next message
-	taken bool  // a piece was given out
+	taken bool  // next has been called
 	left  int64 // of the body, or of the chunk
 	// pace and deadline bound each wait for bytes.
 	pace        codec.Pace
@@ -61,9 +61,8 @@ func (in *inbound) start(kind bodyKind, length int64) {
 	}
 }
 
-// next returns the next piece of the body, good until the next call, or
-// io.EOF at its end. Other errors are those of [sock.read], a [codec.Reason], and
-// io.ErrUnexpectedEOF.
+// next returns the next piece of the body, valid until the next call, or io.EOF at its
+// end. Other errors are those of [sock.read], a [codec.Reason], and io.ErrUnexpectedEOF.
 func (in *inbound) next() ([]byte, error) {
 	in.taken = true
 	if len(in.ready) > 0 {
@@ -96,13 +95,13 @@ func (in *inbound) next() ([]byte, error) {
 	return piece, nil
 }
 
-// waits reports whether next has nothing at hand to return. A chunked body
-// has been decoded ahead: what is left over is no piece yet.
+// waits reports whether next would have to read. In a chunked body, the bytes that
+// decodeAhead has left are not yet a piece.
 func (in *inbound) waits() bool {
 	return len(in.ready) == 0 && !in.done && (in.r == in.w || in.kind == bodyChunked)
 }
 
-// unexpectedEOF marks the end of the connection within a body.
+// unexpectedEOF converts io.EOF to io.ErrUnexpectedEOF.
 func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -110,8 +109,7 @@ func unexpectedEOF(err error) error {
 	return err
 }
 
-// fill reads more bytes behind buf[r:w]. It moves them to the floor when
-// there is no room behind them.
+// fill reads more bytes after buf[r:w]. It moves them to the floor when there is no room after them.
 func (in *inbound) fill() error {
 	if in.r == in.w {
 		in.r, in.w = in.floor, in.floor
@@ -120,8 +118,8 @@ func (in *inbound) fill() error {
 		in.r = in.floor
 	}
 	if in.w == len(in.buf) {
-		// Room is kept for the largest chunk line and trailer section, so that
-		// the verdict is the same wherever the sender's pieces end.
+		// The buffer has room for the largest chunk line and trailer section, so the result does
+		// not depend on how the input was split.
 		return codec.ReasonTrailer
 	}
 	began := in.s.eng.Now()
@@ -149,7 +147,7 @@ func (in *inbound) buffered() ([]byte, bool) {
 	}
 }
 
-// drop takes a buffered body as read.
+// drop marks a buffered body as consumed.
 func (in *inbound) drop() {
 	if in.kind == bodyLength && !in.done {
 		in.r += int(in.left)

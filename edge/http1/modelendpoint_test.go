@@ -43,7 +43,7 @@ func (m *model) endpoint(_ *origin, nc net.Conn) {
 	}
 }
 
-// answer reports whether the connection goes on.
+// answer reports whether the connection continues.
 func (m *model) answer(nc net.Conn, request *http.Request, s *step) bool {
 	if request.Method != s.method || request.Host != "a.test" || request.Header.Get("X-Id") != s.id || request.Header.Get("X-Pad") != string(s.sent.pad) {
 		m.t.Errorf("%s arrived as %s for %s with %.300v", s.id, request.Method, request.Host, request.Header)

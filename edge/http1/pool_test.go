@@ -31,7 +31,7 @@ func TestPoolIsBounded(t *testing.T) {
 	for i := range 3 {
 		c := rig.dial()
 		c.send("GET /held HTTP/1.1\r\nHost: a.test\r\n\r\n")
-		eventually(t, "it is under way", func() bool { return origin.conns.Load() == int64(i+1) })
+		eventually(t, "it is in progress", func() bool { return origin.conns.Load() == int64(i+1) })
 		held = append(held, c)
 	}
 	c := rig.dial()
@@ -118,7 +118,7 @@ func TestDeadConnectionsAreNotUsed(t *testing.T) {
 		for i := range conns {
 			c := rig.dial()
 			c.send(get + "\r\n")
-			eventually(t, "it is under way", func() bool { return origin.conns.Load() == int64(i+1) })
+			eventually(t, "it is in progress", func() bool { return origin.conns.Load() == int64(i+1) })
 			clients = append(clients, c)
 		}
 		close(hold)

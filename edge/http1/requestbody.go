@@ -10,8 +10,8 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// requestBody is a request's body as the transport pulls it, perhaps on a
-// goroutine of its own while the response is written already.
+// requestBody is the body of a client's request. A transport may pull it on another
+// goroutine while the response is being written.
 type requestBody struct {
 	c *serverConn
 	s *session
@@ -20,7 +20,7 @@ type requestBody struct {
 	control       readControl // ends a pull that waits
 
 	mu         sync.Mutex
-	continued  bool // mu; 100 (Continue) was sent or is not to be sent any more
+	continued  bool // mu; 100 (Continue) was sent or is not needed
 	responding bool // mu; the final response has begun
 }
 
@@ -67,8 +67,7 @@ func (b *requestBody) Next() ([]byte, error) {
 	return nil, b.classify(err)
 }
 
-// Receive implements [exchange.Receiver]. A body that fits behind the head needs no
-// memory but what the request has already.
+// Receive implements [exchange.Receiver]. A body that fits after the head needs no additional memory.
 func (b *requestBody) Receive() error {
 	in := &b.s.in
 	if in.kind != bodyLength || in.taken || in.left > int64(len(in.buf)-in.floor) {
@@ -85,7 +84,7 @@ func (b *requestBody) Receive() error {
 	return nil
 }
 
-// classify makes an error of the body the client's.
+// classify counts an error of receiving the body and converts it to an exchange error.
 func (b *requestBody) classify(err error) *exchange.Error {
 	failure := &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultClient, Wrote: true, Status: 400, Err: err}
 	switch reason, malformed := errors.AsType[codec.Reason](err); {
@@ -114,7 +113,7 @@ func (b *requestBody) sendContinue() error {
 		return nil // too late for 100; the client may send the body anyway, or leave it out
 	}
 	if b.s.in.r < b.s.in.w || len(b.s.in.ready) > 0 || b.s.in.done {
-		return nil // it did not wait
+		return nil // the client did not wait
 	}
 	if _, err := b.c.write([]byte("HTTP/1.1 100 Continue\r\n\r\n"), b.c.srv.Options.WriteTimeout); err != nil {
 		return b.classify(err)
@@ -129,14 +128,14 @@ func (b *requestBody) responseStarted() bool {
 	return b.responding
 }
 
-// startResponse notes that the final response begins: it is too late for 100. It
-// reports whether the connection can be used again as far as the body goes.
+// startResponse records that the final response begins: it is too late for 100. It
+// reports whether the connection can be reused despite the body.
 //
 // If the endpoint may still read the body, a client that waits for 100 gets it first.
 // Otherwise client and endpoint could wait for each other.
 func (b *requestBody) startResponse(x *exchange.Exchange) bool {
 	if x.Request.ExpectContinue && x.Response.MayReadRequest() {
-		_ = b.sendContinue() // a client that cannot be written to shows by the response
+		_ = b.sendContinue() // after a failure, writing the response fails too
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -145,7 +144,7 @@ func (b *requestBody) startResponse(x *exchange.Exchange) bool {
 		return true
 	}
 	if b.pulled.Load() {
-		return false // who pulled may still be at it
+		return false // a pull may still be in progress
 	}
 	if _, all := b.s.in.buffered(); all {
 		return true
@@ -156,7 +155,7 @@ func (b *requestBody) startResponse(x *exchange.Exchange) bool {
 // maxDiscard is how much of an unwanted body is read to keep a connection.
 const maxDiscard = 64 << 10
 
-// finish counts a body that was sent on without being pulled.
+// finish counts a body that was forwarded without being pulled.
 func (b *requestBody) finish() {
 	if piece, all := b.s.in.buffered(); all {
 		b.s.x.RequestBytes = int64(len(piece))

@@ -14,9 +14,9 @@ type headLimits struct {
 	fields int // number of fields
 }
 
-// parseRequest reads a request head from the start of b into req, as views
-// into b, and what frames it into h. It returns the length of the head, or
-// needMore. Both req.Header and h are expected empty.
+// parseRequest parses a request head at the start of b. It fills req with views into b,
+// and h with the framing. It returns the head's length or needMore. req.Header and h must
+// be empty.
 func parseRequest(b []byte, req *exchange.Request, h *head, limits headLimits) (int, codec.Reason) {
 	i := codec.Skip(view(b), 0, codec.ClassToken)
 	if i == len(b) {
@@ -64,7 +64,7 @@ func badMethod(c byte) codec.Reason {
 	}
 }
 
-// parseTarget reads the request target and the space behind it.
+// parseTarget reads the request target and the space after it.
 func parseTarget(b []byte, i int, req *exchange.Request, limit int) (int, codec.Reason) {
 	start := i
 	req.Authority = ""
@@ -166,7 +166,7 @@ func badTarget(c byte) codec.Reason {
 	}
 }
 
-// partialVersion refuses early what cannot become a version.
+// partialVersion rejects an incomplete version as soon as it cannot become valid.
 func partialVersion(b []byte) codec.Reason {
 	for i, c := range b {
 		if c == "HTTP/1.1\r\n"[i] || (i == 7 && c == '0') {
@@ -186,7 +186,7 @@ func badVersion(b []byte) codec.Reason {
 	return codec.ReasonVersion
 }
 
-// finishRequest judges the head as a whole.
+// finishRequest validates the complete head and fills in the rest of req.
 func finishRequest(req *exchange.Request, h *head) codec.Reason {
 	if reason := h.checkFraming(req.Proto); reason != codec.ReasonNone {
 		return reason
@@ -194,7 +194,7 @@ func finishRequest(req *exchange.Request, h *head) codec.Reason {
 	if h.Hosts > 1 || (h.Hosts == 0 && req.Proto == exchange.HTTP11) || (h.Hosts == 1 && !codec.ValidAuthority(h.Host)) {
 		return codec.ReasonHost
 	}
-	if req.Authority == "" { // else RFC 9112, section 3.2.2: the target's overrides
+	if req.Authority == "" { // an absolute target overrides Host: RFC 9112, section 3.2.2
 		req.Authority = h.Host
 	}
 	req.ContentLength, req.TETrailers, req.Trailer = h.Length, h.teTrailers, ""

@@ -10,8 +10,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// respond writes the response. It reports whether the connection may carry
-// another request, and what went wrong within the response, if anything.
+// respond writes the response and reports whether the connection can be reused.
 func (c *serverConn) respond(x *exchange.Exchange) (keepAlive bool, failure *exchange.Error) {
 	s := c.sess
 	req, resp := &x.Request, &x.Response
@@ -64,14 +63,14 @@ func (c *serverConn) respond(x *exchange.Exchange) (keepAlive bool, failure *exc
 	if kind == bodyNone {
 		failure = c.flush()
 		if failure == nil && resp.Body != nil {
-			_, _ = resp.Body.Next() // the endpoint may still be at work; the response is whole however that ends
+			_, _ = resp.Body.Next() // let the endpoint finish; the response is complete either way
 		}
 		return keepAlive, failure
 	}
 	return keepAlive, c.streamBody(x, kind)
 }
 
-// flush writes what is in the session's out buffer.
+// flush writes the session's out buffer.
 func (c *serverConn) flush() *exchange.Error {
 	s := c.sess
 	_, err := c.write(s.out, c.srv.Options.WriteTimeout)
@@ -101,7 +100,7 @@ func (c *serverConn) streamBody(x *exchange.Exchange, kind bodyKind) *exchange.E
 		return c.endBody(x, kind)
 	}
 	if !all && exchange.MayWait(body) {
-		// The head may be what the client waits for before it sends more.
+		// The client may wait for the head before it sends more.
 		if failure := c.flush(); failure != nil {
 			return failure
 		}
@@ -149,8 +148,8 @@ func (c *serverConn) put(x *exchange.Exchange, kind bodyKind, piece []byte) {
 	c.sess.out = appendPiece(c.sess.out, kind, piece)
 }
 
-// endBody ends a chunked body, and gives the upstream's connection back
-// before the last write, so that another request may have it already.
+// endBody terminates a chunked body. It releases the upstream connection before the last
+// write, so that another request can use it sooner.
 func (c *serverConn) endBody(x *exchange.Exchange, kind bodyKind) *exchange.Error {
 	s := c.sess
 	if kind == bodyChunked {
@@ -162,8 +161,7 @@ func (c *serverConn) endBody(x *exchange.Exchange, kind bodyKind) *exchange.Erro
 	return c.flush()
 }
 
-// WriteInterim implements [exchange.Interim]. Anything but 103 and other
-// informational responses that do not change the protocol is refused.
+// WriteInterim implements [exchange.Interim]. The status must be from 102 to 199.
 func (c *serverConn) WriteInterim(status int, header *exchange.Fields) error {
 	if status < 102 || status > 199 {
 		return fmt.Errorf("http1: %d is not an interim response", status)
@@ -175,7 +173,7 @@ func (c *serverConn) WriteInterim(status int, header *exchange.Fields) error {
 	return c.flush().ErrorOrNil()
 }
 
-// reject answers a request that no handler is to see, and ends the connection.
+// reject answers an invalid request without calling the handler, and ends the connection.
 func (c *serverConn) reject(reason codec.Reason) {
 	c.srv.Rejected[reason].Add(1)
 	s := c.sess

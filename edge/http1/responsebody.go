@@ -48,8 +48,7 @@ func (ur *upstreamRequest) Next() ([]byte, error) {
 	}
 	failure := ur.classify(exchange.PhaseReceive, err)
 	if late && failure.Timeout {
-		// The client took its time for what came before: this wait says nothing
-		// about the endpoint.
+		// A slow client used up the time before this pull, so the endpoint is not at fault.
 		failure.Fault = exchange.FaultGateway
 	}
 	ur.reusable = false
@@ -57,13 +56,12 @@ func (ur *upstreamRequest) Next() ([]byte, error) {
 	return nil, failure
 }
 
-// deadlinePassed reports whether the deadline has passed.
 func (ur *upstreamRequest) deadlinePassed() bool {
 	return codec.Expired(ur.deadline, ur.t.eng.Now())
 }
 
-// uploadProgresses reports whether the endpoint has taken a part of the request within the
-// idle time: it may then take its time to go on with its response.
+// uploadProgresses reports whether the endpoint has read part of the request within the
+// idle timeout. Its response may then pause.
 func (ur *upstreamRequest) uploadProgresses() bool {
 	return ur.upload != nil && ur.t.eng.Now()-ur.upload.lastProgress.Load() < int64(ur.in.pace.Idle)
 }

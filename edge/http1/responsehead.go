@@ -5,8 +5,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// parseResponse reads a response head from the start of b into status,
-// resp.Header and h, like parseRequest.
+// parseResponse is like parseRequest, for a response head.
 func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits) (n int, proto exchange.Proto, reason codec.Reason) {
 	const prefix = "HTTP/1.1 200"
 	if len(b) < len(prefix)+1 {
@@ -25,8 +24,7 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 		return needMore, 0, codec.ReasonStatusLine
 	}
 	resp.Status = int(status)
-	// RFC 9112 wants a space even before an empty reason; servers that leave
-	// it out are many, and nothing can be read into it.
+	// RFC 9112 requires a space even before an empty reason. Many servers omit it, which is unambiguous.
 	i := len(prefix)
 	if b[i] != ' ' && b[i] != '\r' {
 		return needMore, 0, codec.ReasonStatusLine

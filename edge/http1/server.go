@@ -1,11 +1,11 @@
-// Package http1 is a strict HTTP/1 codec for both sides of a gateway: Server
-// turns a client's connection into exchanges, Transport carries exchanges to
-// one endpoint. What it forwards is what it parsed, and it accepts only
-// messages that RFC 9112 gives one meaning.
+// Package http1 is a strict HTTP/1 codec for both sides of a gateway: Server turns a
+// client's connection into exchanges, Transport carries exchanges to one endpoint. It
+// serializes every message again from its parsed form, and accepts only messages that are
+// unambiguous under RFC 9112.
 //
-// A connection is one goroutine that waits in Go's network poller. No timer
-// is set per request: a wait notes its deadline and an [codec.Engine] looks at all
-// of them, coarsely, a few times a second.
+// A connection is one goroutine that waits in Go's network poller. No timer is set per
+// request: a wait stores its deadline, and a [codec.Engine] checks all deadlines every
+// 100 ms.
 package http1
 
 import (
@@ -18,14 +18,14 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// Server serves HTTP/1 connections that somebody else accepts.
+// Server serves HTTP/1 connections that a listener has accepted.
 type Server struct {
 	codec.Server[*serverConn]
 	limits   headLimits
 	sessions sync.Pool // of *session
 }
 
-// NewServer returns a server, which does nothing by itself.
+// NewServer returns a server, or an error if the options are invalid.
 func NewServer(options codec.ServerOptions) (*Server, error) {
 	s := new(Server)
 	if err := s.Init(options); err != nil {
@@ -55,11 +55,11 @@ func (s *Server) ServeConn(nc net.Conn, info exchange.Conn) {
 // errDrained is the cause of exchanges that outlived a drain.
 var errDrained = errors.New("server drained")
 
-// idleGrace is how long a draining server keeps idle connections open. A request
-// may be on its way: HTTP/1 cannot announce that an idle connection will close.
+// idleGrace is how long a draining server keeps idle connections open. A request may be
+// in flight: HTTP/1 cannot announce that an idle connection will close.
 const idleGrace = time.Second
 
-// Stats counts.
+// Stats returns the current statistics.
 func (s *Server) Stats() codec.ServerStats {
 	stats := s.Counters()
 	for _, c := range s.Conns() {

@@ -12,7 +12,7 @@ import (
 	"github.com/grayfed/grayfed/edge/socket"
 )
 
-// What a connection is doing.
+// The phases of a connection.
 const (
 	phaseIdle uint32 = iota
 	phaseBusy
@@ -20,31 +20,29 @@ const (
 )
 
 const (
-	// clientCheckDelay is how long an exchange is in progress before the sweeper looks
-	// whether its client is still there: quick requests never pay for that.
+	// clientCheckDelay is how long an exchange runs before the sweeper checks that its client
+	// is still connected. Fast requests never pay for the check.
 	clientCheckDelay = 250 * time.Millisecond
-	// clientCheckInterval is the time between two looks.
+	// clientCheckInterval is the time between two checks.
 	clientCheckInterval = 400 * time.Millisecond
-	// beingChecked stands in servingSince while the sweeper looks.
+	// beingChecked is the value of servingSince during a check.
 	beingChecked = -1
-	// headRoom is what is kept free behind a head, for the body's pieces.
+	// headRoom is the buffer space kept free after a head, for the body.
 	headRoom = 4 << 10
 )
 
-// serverConn is one client's connection. While it waits for a request it
-// holds no session, which is where all buffers are.
+// serverConn is a client's connection. While idle, it holds no session and thus no buffers.
 type serverConn struct {
 	sock
 	srv   *Server
 	info  exchange.Conn
 	phase atomic.Uint32
-	// servingSince is the engine's time at which the exchange began, 0 when
-	// there is none. The sweeper may use sess while it has put beingChecked
-	// here, and holds checking as long.
+	// servingSince is the engine time at which the exchange began, or 0. The sweeper may use
+	// sess while it holds checking and has set this to beingChecked.
 	servingSince atomic.Int64
 	checking     sync.Mutex
 	sess         *session
-	nextCheck    int64 // the sweeper's: when it looks again
+	nextCheck    int64 // only the sweeper uses it
 	waitFn       func(fd uintptr) bool
 	idle         readControl // shortens the wait for a request
 	ending       atomic.Bool // the last response has been sent: the connection waits for the client to take it
@@ -63,8 +61,8 @@ func (c *serverConn) loop() {
 	}
 }
 
-// await waits for the first bytes of a request. It gives the session away
-// unless the client has sent ahead.
+// await waits for the first bytes of a request. It releases the session unless the client
+// has pipelined a request.
 func (c *serverConn) await(until int64) bool {
 	if c.sess != nil && c.sess.in.r < c.sess.in.w {
 		return true
@@ -90,11 +88,11 @@ func (c *serverConn) await(until int64) bool {
 	return true
 }
 
-// arrivedBeforeTimeout reports, when the wait for a request has ended with err, whether one has
-// arrived in time all the same: nobody looked at the socket since.
+// arrivedBeforeTimeout reads once more if err is a timeout, because a request may have
+// arrived unnoticed. It reports whether there was something to read.
 func (c *serverConn) arrivedBeforeTimeout(err error) (arrived bool) {
 	if errors.Is(err, exchange.ErrTimeout) {
-		_ = c.raw.Control(func(fd uintptr) { arrived = c.waitFn(fd) }) // it fails on a closed connection only
+		_ = c.raw.Control(func(fd uintptr) { arrived = c.waitFn(fd) }) // fails only on a closed connection
 	}
 	return arrived
 }
@@ -120,7 +118,7 @@ func (c *serverConn) tryRead(fd uintptr) bool {
 	return false
 }
 
-// awaitConn waits with a single byte in hand on what is not a plain socket.
+// awaitConn is await for TLS and other wrapped connections. It waits with a one-byte buffer.
 func (c *serverConn) awaitConn() bool {
 	if c.sess != nil {
 		c.putSession()
@@ -149,8 +147,7 @@ func (c *serverConn) putSession() {
 	c.srv.sessions.Put(s)
 }
 
-// sweep keeps the deadlines, and looks whether the client of a long exchange
-// is still there.
+// Sweep enforces the deadlines, and cancels a long exchange whose client has gone.
 func (c *serverConn) Sweep(now int64) {
 	c.sock.Sweep(now)
 	since := c.servingSince.Load()
@@ -160,37 +157,37 @@ func (c *serverConn) Sweep(now int64) {
 	c.nextCheck = now + int64(clientCheckInterval)
 	c.checking.Lock()
 	defer c.checking.Unlock()
-	// Each side's end of a tunnel is seen by reading.
+	// A tunnel detects a closed connection by reading.
 	if c.phase.Load() == phaseTunnel || !c.servingSince.CompareAndSwap(since, beingChecked) {
 		return
 	}
-	// A client that has only shut down its sending side counts as gone too,
-	// as with Envoy and nginx: nothing tells the two apart.
+	// A client that has only shut down its sending side counts as gone too, as with Envoy and
+	// nginx: the two cases look the same.
 	if socket.PeerGone(c.nc) {
 		c.sess.x.Cancel(exchange.ErrClientGone)
 	}
 	c.servingSince.CompareAndSwap(beingChecked, since)
 }
 
-// drain limits the current wait for a request to idleGrace.
+// Drain limits the current wait for a request to idleGrace.
 func (c *serverConn) Drain() { c.limitReads(&c.idle, c.graceEnd()) }
 
-// graceEnd returns the engine's time at which idleGrace from now is over. It asks the
-// system for the time: if the process has just stood still, the engine's clock is late by
-// as much, and the grace would be over already.
+// graceEnd returns the deadline that is idleGrace from now. It reads the system clock:
+// after a pause of the process, the engine's clock is behind, and the deadline would
+// expire at once.
 func (c *serverConn) graceEnd() int64 { return c.eng.At(time.Now().Add(idleGrace)) }
 
 // close ends the connection when it has served its last request.
 func (c *serverConn) close() {
-	c.ending.Store(true) // before stopped is read: cut does both the other way round
+	c.ending.Store(true) // before stopped is read: Abort uses the opposite order
 	if c.stopped.Load() {
 		socket.CloseTCP(c.nc)
 		return
 	}
-	_ = c.nc.Close() // nothing is left to be told
+	_ = c.nc.Close()
 }
 
-// cut ends the connection whatever it does.
+// Abort ends the connection at once and cancels its exchange.
 func (c *serverConn) Abort() {
 	c.Interrupt()
 	if c.ending.Load() {

@@ -8,8 +8,7 @@ import (
 	"github.com/grayfed/grayfed/edge/socket"
 )
 
-// exchange reads one request and answers it. It reports whether another may
-// follow.
+// exchange serves one request and reports whether another may follow.
 func (c *serverConn) exchange() bool {
 	s := c.sess
 	s.x.Start = time.Now()
@@ -31,8 +30,7 @@ func (c *serverConn) exchange() bool {
 	return keepAlive
 }
 
-// startBody prepares the request's body; of a chunked one what has arrived is
-// checked before anybody acts on the request.
+// startBody prepares the request body. It validates the chunks that have already arrived.
 func (c *serverConn) startBody() codec.Reason {
 	s := c.sess
 	req := &s.x.Request
@@ -55,7 +53,7 @@ func (c *serverConn) startBody() codec.Reason {
 	return codec.ReasonNone
 }
 
-// serve has the request answered and reports whether another may follow.
+// serve runs the handler and reports whether another request may follow.
 func (c *serverConn) serve() bool {
 	s := c.sess
 	x := &s.x
@@ -64,7 +62,7 @@ func (c *serverConn) serve() bool {
 		x.Interim = c
 	}
 	c.servingSince.Store(c.eng.Now())
-	if c.stopped.Load() { // cut may not have seen the exchange
+	if c.stopped.Load() { // Abort may not have seen the exchange
 		x.Cancel(errDrained)
 	}
 	keepAlive, failure, noPanic := c.handle(x)
@@ -75,7 +73,7 @@ func (c *serverConn) serve() bool {
 	return c.finish(noPanic, keepAlive, failure)
 }
 
-// handle has the handler respond. sound is false after a panic.
+// handle calls the handler and writes its response.
 func (c *serverConn) handle(x *exchange.Exchange) (keepAlive bool, failure *exchange.Error, noPanic bool) {
 	defer c.eng.OnPanic.Recover()
 	c.srv.Options.Handler.Serve(x)
@@ -83,9 +81,9 @@ func (c *serverConn) handle(x *exchange.Exchange) (keepAlive bool, failure *exch
 	return keepAlive, failure, true
 }
 
-// finish ends an exchange after its response, and reports whether another may
-// follow. The frames of its steps are not on the stack while the handler runs: an
-// idle connection keeps the stack that its last exchange needed.
+// finish ends an exchange after its response, and reports whether another may follow. It
+// is a separate function to keep the stack small while the handler runs: an idle
+// connection keeps the stack that its last exchange needed.
 func (c *serverConn) finish(noPanic, keepAlive bool, failure *exchange.Error) bool {
 	s := c.sess
 	x := &s.x
@@ -131,16 +129,16 @@ func (c *serverConn) stopChecking() {
 	}
 }
 
-// hasUnreadInput reports whether the client has sent, or is about to send, what
-// nobody will read: the rest of a body, or more requests.
+// hasUnreadInput reports whether the client has sent, or is about to send, bytes that
+// will not be read: the rest of a body, or more requests.
 func (c *serverConn) hasUnreadInput() bool {
 	in := &c.sess.in
 	return !in.done || in.r < in.w || !c.quiet()
 }
 
-// resetIfUnframed ends a connection within a response. Where only the end of the
-// connection ends the response, a reset tells the client that it is cut; the
-// closing alert of TLS would tell it the contrary.
+// resetIfUnframed resets the connection after a failed response that has neither a length
+// nor chunks. After a normal close or TLS close_notify, the client would consider it
+// complete.
 func (c *serverConn) resetIfUnframed(x *exchange.Exchange) {
 	if x.Response.ContentLength >= 0 || x.Request.Proto != exchange.HTTP10 {
 		return

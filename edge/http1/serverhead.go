@@ -9,7 +9,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// reasonGone: the client ended the connection, there is nobody to answer.
+// reasonGone: the client has closed the connection, so no response is sent.
 const reasonGone codec.Reason = math.MaxUint8
 
 // readHead reads and parses a request head.
@@ -21,7 +21,7 @@ func (c *serverConn) readHead() codec.Reason {
 		in.r = 0
 	}
 	var until int64
-	s.x.Request.Method = "" // a refusal must not take the last request's for this one's
+	s.x.Request.Method = "" // reject must not see the previous request's method
 	for {
 		s.x.Request.Header.Reset()
 		s.head.reset()

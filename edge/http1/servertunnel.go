@@ -14,7 +14,7 @@ func (c *serverConn) serveTunnel(x *exchange.Exchange) *exchange.Error {
 	if x.Response.Status != 101 || x.Request.Upgrade == "" {
 		return &exchange.Error{Phase: exchange.PhaseTunnel, Fault: exchange.FaultGateway, Wrote: true, Err: codec.ErrUnrequestedUpgrade}
 	}
-	c.checking.Lock() // the sweeper may be looking for the client
+	c.checking.Lock() // the sweeper may be checking the client
 	c.phase.Store(phaseTunnel)
 	c.checking.Unlock()
 	defer c.phase.Store(phaseBusy)

@@ -5,13 +5,13 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// session is what a connection needs while it works on a request.
+// session holds the state and buffers of a connection with a request in progress.
 type session struct {
 	x    exchange.Exchange
 	in   inbound
 	base []byte // in.buf, unless a large head needed more
-	// out is what is about to be written, in outBuffer, which the session has
-	// only while it writes: a buffer that was just used is still in the cache.
+	// out is the pending output, in outBuffer. The session holds that buffer only while it
+	// writes, because a recently used buffer is still in the CPU cache.
 	out       []byte
 	outBuffer *codec.Buffer
 	head      head
@@ -38,8 +38,7 @@ func (s *session) dropOut(eng *codec.Engine) {
 	}
 }
 
-// prepareNext makes the session ready for the next request, whose beginning may be
-// there already.
+// prepareNext resets the session for the next request, and keeps pipelined bytes.
 func (s *session) prepareNext(poison bool) {
 	in := &s.in
 	if poison {

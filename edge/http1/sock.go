@@ -17,19 +17,17 @@ import (
 // expired replaces a deadline that the sweeper has acted on.
 const expired = -1
 
-// sock reads and writes one connection without timers: a wait notes until
-// when it may last, and the sweeper ends it. One goroutine reads and one
-// writes at a time.
+// sock reads and writes one connection without timers: a wait stores its deadline, and
+// the sweeper enforces it. One goroutine reads and one writes at a time.
 type sock struct {
 	codec.SweepEntry
 	nc  net.Conn
-	raw syscall.RawConn // nil: not a plain socket, nc is read and written
+	raw syscall.RawConn // nil unless nc is a plain socket
 	eng *codec.Engine
 
-	// readUntil and writeUntil are the engine's times at which a wait ends;
-	// 0 is never, expired that the sweeper has ended it. They are not reset
-	// when a wait ends by itself, so that the sweeper may end one that is over:
-	// only while reads or writes say that there is one does it count.
+	// readUntil and writeUntil are the deadlines of the current waits, 0 or expired. They are
+	// not reset after a wait, so the sweeper may expire a stale one. An expiry therefore
+	// counts only if readWaited or writeWaited is set.
 	readUntil, writeUntil atomic.Int64
 	// stopped: waits end with exchange.ErrInterrupted from now on.
 	stopped atomic.Bool
@@ -69,7 +67,7 @@ type writeOp struct {
 // affect the next message.
 type readControl struct {
 	stopped atomic.Bool  // the waits end with exchange.ErrInterrupted
-	until   atomic.Int64 // the engine's time at which the waits end at the latest; 0: not set
+	until   atomic.Int64 // engine time at which the waits end at the latest; 0: not set
 }
 
 func (s *sock) init(nc net.Conn, eng *codec.Engine) {
@@ -78,10 +76,10 @@ func (s *sock) init(nc net.Conn, eng *codec.Engine) {
 		s.tcpBelowTLS, _ = secure.NetConn().(*socket.Conn)
 	}
 	s.readFn, s.writeFn = s.readable, s.writable
-	socket.LimitUnsent(nc) // else a peer that reads slowly looks like one that does not read
+	socket.LimitUnsent(nc) // otherwise a peer that reads slowly looks like one that does not read
 }
 
-// sweep ends waits that have lasted too long.
+// Sweep ends waits that have lasted too long.
 func (s *sock) Sweep(now int64) {
 	if until := s.readUntil.Load(); until > 0 && now >= until && s.readUntil.CompareAndSwap(until, expired) {
 		s.wakeReader()
@@ -91,10 +89,9 @@ func (s *sock) Sweep(now int64) {
 	}
 }
 
-// wakeReader makes a wait for reading end; one that has no reason to will
-// start again.
+// wakeReader interrupts a waiting read, which resumes unless readEnded finds a reason to fail.
 func (s *sock) wakeReader() {
-	_ = s.nc.SetReadDeadline(longAgo()) // it fails on a closed connection only
+	_ = s.nc.SetReadDeadline(longAgo()) // fails only on a closed connection
 }
 
 func (s *sock) wakeWriter() {
@@ -119,10 +116,10 @@ func (s *sock) limitReads(of *readControl, until int64) {
 // Interrupt ends this and all later waits.
 func (s *sock) Interrupt() {
 	s.stopped.Store(true)
-	_ = s.nc.SetDeadline(longAgo()) // it fails on a closed connection only
+	_ = s.nc.SetDeadline(longAgo()) // fails only on a closed connection
 }
 
-// extendWrite starts the idle time of a write in progress again.
+// extendWrite restarts the idle timeout of a write in progress.
 func (s *sock) extendWrite(idle time.Duration) {
 	if until := s.writeUntil.Load(); until > 0 {
 		s.writeUntil.CompareAndSwap(until, s.eng.After(idle))
@@ -173,8 +170,8 @@ func (s *sock) readConn(p []byte) (int, error) {
 	}
 }
 
-// rawRead runs f as often as the socket is readable until it returns true.
-// When it lets f wait, f calls waitRead.
+// rawRead calls f whenever the socket is readable, until f returns true. f must call
+// waitRead before it first returns false.
 func (s *sock) rawRead(f func(uintptr) bool) error {
 	s.readWaited = false
 	for {
@@ -188,7 +185,7 @@ func (s *sock) rawRead(f func(uintptr) bool) error {
 	}
 }
 
-// waitRead notes that the read in progress waits from here on.
+// waitRead activates the deadline of the read in progress.
 func (s *sock) waitRead() {
 	s.readWaited = true
 	s.readUntil.Store(s.rlimit)
@@ -278,10 +275,9 @@ func (s *sock) writeConn(p []byte, idle time.Duration) (int, error) {
 	}
 }
 
-// readEnded says why a wait or a call ended: nil means for no reason that
-// still holds, and that it is to be tried again. It clears the deadline first
-// and looks for reasons afterwards; who ends a wait does it the other way
-// round, so that neither can be missed.
+// readEnded returns why a read failed, or nil if the wakeup was spurious and the read
+// must be retried. It clears the socket's deadline before it checks the reasons. Wakers
+// use the opposite order, so no wakeup is lost.
 func (s *sock) readEnded(err error) error {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
@@ -355,7 +351,7 @@ func (s *sock) quiet() bool {
 // TLS. The message may be incomplete then: RFC 9112, section 9.8.
 func (s *sock) truncated() bool { return s.tcpBelowTLS != nil && s.tcpBelowTLS.Ended() }
 
-// closeWrite tells the peer that nothing more comes.
+// closeWrite closes the sending direction.
 func (s *sock) closeWrite() error {
 	if half, ok := s.nc.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()

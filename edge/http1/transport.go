@@ -22,15 +22,14 @@ type Transport struct {
 	eng     *codec.Engine
 
 	mu     sync.Mutex
-	idle   []*upstreamConn // mu; the last one was used last
+	idle   []*upstreamConn // mu; the most recently used last
 	open   int             // mu; connections that exist or are being opened
 	closed bool            // mu
 }
 
 var _ exchange.Transport = (*Transport)(nil)
 
-// NewTransport returns a transport to one endpoint. Close must be called to
-// let go of it.
+// NewTransport returns a transport to one endpoint. The caller must close it.
 func NewTransport(options codec.TransportOptions) (*Transport, error) {
 	if err := options.Complete(60*time.Second, bufferSize, bufferSize); err != nil {
 		return nil, err
@@ -73,21 +72,21 @@ func (t *Transport) Close() error {
 	return nil
 }
 
-// Stats counts.
+// Stats returns the current statistics.
 func (t *Transport) Stats() codec.TransportStats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return codec.TransportStats{Open: t.open, Idle: len(t.idle), InFlight: t.open - len(t.idle)}
 }
 
-// sweep closes connections that have been unused for too long.
+// Sweep closes connections that have been unused for too long.
 func (t *Transport) Sweep(now int64) {
 	for c := t.takeExpired(now); c != nil; c = t.takeExpired(now) {
 		c.close()
 	}
 }
 
-// takeExpired takes the longest unused connection off the pool if its time is up.
+// takeExpired removes and returns the oldest idle connection if it has expired.
 func (t *Transport) takeExpired(now int64) *upstreamConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -133,7 +132,7 @@ func (t *Transport) get(x *exchange.Exchange) (*upstreamConn, error) {
 		if !x.NewConn {
 			return c, nil
 		}
-		t.discard(c) // it makes room
+		t.discard(c) // frees a slot for the new connection
 		t.mu.Lock()
 	}
 	if t.open >= t.options.MaxConns {
@@ -159,7 +158,7 @@ func (t *Transport) get(x *exchange.Exchange) (*upstreamConn, error) {
 	return c, nil
 }
 
-// put gives a connection back for another exchange.
+// put returns a connection to the pool.
 func (t *Transport) put(c *upstreamConn) {
 	c.reused = true // the endpoint may close it before its next use
 	c.idleUntil = t.eng.After(t.options.IdleTimeout)
@@ -200,9 +199,9 @@ func (c *upstreamConn) close() {
 	socket.CloseNow(c.nc) // the sweeper and other requests must not wait for an endpoint that does not read
 }
 
-// step sends a request and waits for the beginning of the response, in one
-// visit to the poller: what arrives after the visit began cannot be missed, so
-// that no read has to be tried before there is something.
+// step sends a request and waits for the first bytes of the response within one
+// RawConn.Read. The poller cannot miss bytes that arrive during that call, which saves a
+// read that would fail with EAGAIN.
 func (c *upstreamConn) step(fd uintptr) bool {
 	ur := c.request
 	switch ur.step {

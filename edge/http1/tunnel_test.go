@@ -271,7 +271,7 @@ func TestSwitchesThatAreNone(t *testing.T) {
 		if passed := strings.Contains(origin.all(), "Upgrade: "); passed != test.passed {
 			t.Errorf("%s: endpoint received %q", name, origin.all())
 		}
-		if test.status == 426 && name != "from HTTP/1.0" { // the connection goes on as HTTP
+		if test.status == 426 && name != "from HTTP/1.0" { // the connection continues as HTTP
 			c.send(get + "\r\n")
 			c.receive(http.MethodGet)
 		}

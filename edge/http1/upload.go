@@ -11,30 +11,29 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// failedUploadGrace is how long a response is still awaited from an endpoint
-// that took no more of the request: it may have answered before it closed.
+// failedUploadGrace is how long a response is still awaited from an endpoint that stopped
+// reading the request: it may have answered before it closed.
 const failedUploadGrace = time.Second
 
 // lastWriteGrace is how long abandon waits for an upload that is writing its last
 // bytes. The goroutine needs microseconds to notice that they were written.
 const lastWriteGrace = 20 * time.Millisecond
 
-// upload sends a request's body while the response is awaited, and perhaps
-// already passed on.
+// upload sends a request body while the response is awaited or forwarded.
 type upload struct {
 	c    *upstreamConn
 	body exchange.Body
 	kind bodyKind
-	// claimed is set by the first of two: the goroutine, which then pulls the body,
-	// or abandon, which leaves the body as it was.
+	// claimed is set by whichever comes first: the goroutine, which then pulls the body, or
+	// abandon, which leaves the body as it was.
 	claimed atomic.Bool
 	// last is set before the last bytes are written.
 	last atomic.Bool
 	// response limits the wait for the response's head. The time counts from the
 	// end of the upload.
 	response     readControl
-	lastProgress atomic.Int64 // the engine's time at which it began or wrote the last piece
-	// done is closed when the goroutine has ended; what follows is good then.
+	lastProgress atomic.Int64 // engine time at which it began or wrote the last piece
+	// done is closed when the goroutine has ended. The fields below are valid from then on.
 	done     chan struct{}
 	complete bool
 	// reset: a write failed because the connection was reset. Linux reports that
@@ -63,7 +62,7 @@ func (u *upload) start(left int64, idle, head time.Duration) {
 	}
 }
 
-// writeTimeout is how long a write may go without progress.
+// writeTimeout returns how long a write may go without progress.
 func (ur *upstreamRequest) writeTimeout() time.Duration {
 	return ur.x.Timeouts.IdleOr(ur.t.options.WriteTimeout)
 }
@@ -124,8 +123,8 @@ func (u *upload) write(out []byte, piece []byte, idle time.Duration) error {
 	return u.c.writePiece(out, u.kind, piece, idle)
 }
 
-// checkWrite judges a write. After a failure the response is awaited for a little
-// longer: it may say why.
+// checkWrite reports whether a write succeeded. After a failure, it limits the wait for a
+// response, which may explain the failure.
 func (u *upload) checkWrite(err error) bool {
 	if err == nil {
 		return true

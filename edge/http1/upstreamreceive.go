@@ -54,7 +54,7 @@ func (ur *upstreamRequest) receive() *exchange.Error {
 			return ur.classify(exchange.PhaseAwait, errTooManyInterim)
 		}
 		if resp.Status != 100 && ur.x.Interim != nil {
-			// A client that cannot be written to shows by the final response.
+			// After a failure, writing the final response fails too.
 			_ = ur.x.Interim.WriteInterim(resp.Status, &resp.Header)
 		}
 	}
@@ -64,8 +64,8 @@ var errTooManyInterim = errors.New("too many interim responses")
 
 var errNoResponse = errors.New("connection ended before the response")
 
-// malformed returns the failure for a response head that cannot be passed on. Most fields
-// may repeat what the client has sent, so that they say nothing about the endpoint.
+// malformed returns the failure for an invalid response head. Most fields may echo the
+// client's input, so errors in them do not count against the endpoint.
 func (ur *upstreamRequest) malformed(reason codec.Reason) *exchange.Error {
 	failure := ur.classify(exchange.PhaseAwait, fmt.Errorf("malformed response: %w", reason))
 	switch reason {
@@ -98,8 +98,8 @@ func (ur *upstreamRequest) readMoreHead() *exchange.Error {
 	return nil
 }
 
-// responseFraming is how a response's body is delimited, and the length that
-// it announces, -1 for none: RFC 9112, section 6.3.
+// responseFraming returns how a response's body is delimited, and the length that it
+// announces, -1 for none: RFC 9112, section 6.3.
 func responseFraming(method string, status int, h *head) (bodyKind, int64) {
 	announced := int64(-1)
 	if h.Lengths > 0 {
@@ -129,7 +129,7 @@ func (ur *upstreamRequest) startBody(proto exchange.Proto) *exchange.Error {
 	case bodyNone:
 		if resp.Status == http.StatusNoContent {
 			resp.ContentLength = 0
-			// What is announced must not come; if it does, it is no response.
+			// If the announced body did arrive, it would be mistaken for the next response.
 			ur.reusable = ur.reusable && announced <= 0 && ur.head.codings == 0
 		}
 	case bodyChunked:

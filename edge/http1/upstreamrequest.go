@@ -9,18 +9,17 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// sendStep is how far the visit to the poller has come that sends a request.
+// sendStep is the progress of upstreamConn.step.
 type sendStep uint8
 
 const (
-	stepCheck    sendStep = iota // look at the connection, then send
+	stepCheck    sendStep = iota // check the connection, then send
 	stepReceive                  // sent, nothing received yet
 	stepReceived                 // the response's first bytes are there
 )
 
-// call is one exchange on a connection to the endpoint, and the response's
-// body. The connection may go on to other calls before this one is released,
-// which is when the response's strings stop being good.
+// upstreamRequest is one request on an upstream connection, and its response body. The
+// response's strings are valid until Release, even if the connection is reused before.
 type upstreamRequest struct {
 	attempt
 	// The next exchange uses the memory of these fields again.
@@ -28,11 +27,11 @@ type upstreamRequest struct {
 	head head
 }
 
-// attempt is the state of a call that belongs to one exchange. It is replaced as
-// a whole, so that no state of one exchange reaches the next.
+// attempt is the state of an upstreamRequest that belongs to one exchange. It is replaced
+// as a whole, so that no state of one exchange reaches the next.
 type attempt struct {
 	t *Transport
-	c *upstreamConn // nil once the call has nothing to do with it any more
+	c *upstreamConn // nil after finish
 	x *exchange.Exchange
 
 	step        sendStep
@@ -44,12 +43,12 @@ type attempt struct {
 	outBuffer, inBuffer *codec.Buffer
 	out                 []byte
 	headUntil, deadline int64
-	reusable            bool // the endpoint lets the connection be used again
+	reusable            bool // the endpoint allows reuse of the connection
 	reused              bool
 	upload              *upload
 }
 
-// newRequest returns a pooled call for x on c. x.Release puts it back.
+// newRequest returns a pooled upstreamRequest for x on c. x.Release puts it back.
 func (t *Transport) newRequest(c *upstreamConn, x *exchange.Exchange) *upstreamRequest {
 	ur, _ := t.eng.HTTP1Requests.Get().(*upstreamRequest)
 	if ur == nil {
@@ -62,7 +61,7 @@ func (t *Transport) newRequest(c *upstreamConn, x *exchange.Exchange) *upstreamR
 	return ur
 }
 
-// start sends the request and receives the response's head. again: the
+// start sends the request and receives the response's head. retry means that the
 // connection was dead and nothing was sent.
 func (ur *upstreamRequest) start() (retry bool, failure *exchange.Error) {
 	ur.prepare()
@@ -107,7 +106,7 @@ func (ur *upstreamRequest) dropIn() {
 	}
 }
 
-// classify says what an error of the connection means.
+// classify converts an error of the connection to an exchange error.
 func (ur *upstreamRequest) classify(phase exchange.Phase, err error) *exchange.Error {
 	failure := &exchange.Error{Phase: phase, Fault: exchange.FaultUpstream, Wrote: true, Reused: ur.reused, Err: err}
 	switch {
@@ -130,8 +129,7 @@ func (ur *upstreamRequest) classify(phase exchange.Phase, err error) *exchange.E
 	return failure
 }
 
-// finish parts the call from its connection, which is used again if the
-// exchange has left it in a known state.
+// finish detaches the request from its connection, which is reused if its state is clean.
 func (ur *upstreamRequest) finish() {
 	c := ur.c
 	if c == nil {
@@ -139,7 +137,7 @@ func (ur *upstreamRequest) finish() {
 	}
 	ur.c = nil
 	sent := ur.upload == nil || ur.upload.abandon()
-	_ = ur.x.Await(nil) // it fails for a non-nil argument only
+	_ = ur.x.Await(nil) // Await(nil) cannot fail
 	c.request = nil
 	ur.in.s = nil
 	if ur.reusable && sent && ur.in.done && ur.in.r == ur.in.w && !c.stopped.Load() {
@@ -149,8 +147,7 @@ func (ur *upstreamRequest) finish() {
 	ur.t.discard(c)
 }
 
-// Release implements [exchange.Releaser]: nobody looks at the response any
-// more.
+// Release implements [exchange.Releaser].
 func (ur *upstreamRequest) Release() {
 	ur.finish()
 	ur.dropOut()

@@ -40,8 +40,8 @@ func requestFraming(req *exchange.Request) (bodyKind, int64) {
 
 var errBeforeRequest = errors.New("endpoint answered or closed before the request was sent")
 
-// send writes the request as far as it is known, and waits for the response
-// if it is known completely.
+// send writes the buffered part of the request. If that is all of it, send may also wait
+// for the first bytes of the response.
 func (ur *upstreamRequest) send() (failure *exchange.Error, retry bool) {
 	c := ur.c
 	if c.raw != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// upstreamTunnel is the endpoint's side of a switched connection.
+// upstreamTunnel is the endpoint's side of an upgraded connection.
 type upstreamTunnel struct {
 	request *upstreamRequest
 	c       *upstreamConn
@@ -15,8 +15,7 @@ type upstreamTunnel struct {
 
 var _ exchange.Tunnel = (*upstreamTunnel)(nil)
 
-// Read implements [exchange.Tunnel]. What came together with the response's
-// head comes first.
+// Read implements [exchange.Tunnel]. It first returns the bytes that arrived with the head.
 func (t *upstreamTunnel) Read(p []byte) (int, error) {
 	if in := &t.request.in; in.r < in.w {
 		n := copy(p, in.buf[in.r:in.w])
@@ -32,15 +31,14 @@ func (t *upstreamTunnel) Write(p []byte) (int, error) { return t.c.write(p, t.re
 // CloseWrite implements [exchange.Tunnel].
 func (t *upstreamTunnel) CloseWrite() error { return t.c.closeWrite() }
 
-// Close implements [exchange.Tunnel]. It may be called while others read and
-// write, which ends them.
+// Close implements [exchange.Tunnel]. It ends concurrent reads and writes.
 func (t *upstreamTunnel) Close() error {
 	t.c.Interrupt()
 	return nil
 }
 
-// switchProtocol makes a tunnel of the connection, if that was asked for.
-// n is the length of the response's head.
+// switchProtocol turns the connection into a tunnel, if the client requested that. n is
+// the length of the response head.
 func (ur *upstreamRequest) switchProtocol(n int) *exchange.Error {
 	asked, agreed := ur.x.Request.Upgrade, ur.head.upgradeProtocol()
 	if asked == "" || !exchange.EqualFold(asked, agreed) || ur.upload != nil {

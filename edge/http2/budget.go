@@ -8,9 +8,9 @@ import (
 	"github.com/grayfed/grayfed/edge/codec"
 )
 
-// Frames that carry nothing cost the receiver as much as others, so a peer has a
-// budget of them. Time, streams and the bytes that the peer accepts refill it: a
-// peer that uses the connection normally never runs out.
+// Control frames and empty frames cost the receiver as much as others, so a peer has a
+// budget of them. Time, streams and the bytes that the peer accepts refill it: a peer
+// that uses the connection normally never runs out.
 const (
 	budgetMax       = 500
 	budgetInterval  = 10 * time.Millisecond // refills one frame
@@ -25,7 +25,7 @@ const (
 	// most half of all streams that it has opened. Envoy's
 	// premature_reset_total_stream_count is 500.
 	budgetResets = 200
-	// budgetReset is the time after which one of them no longer counts.
+	// budgetReset is the time after which one such stream no longer counts.
 	budgetReset = 50 * time.Millisecond
 )
 
@@ -36,22 +36,22 @@ type budget struct {
 	// before it is read, and then sends two for each 4 KiB.
 	updates int64
 	late    int64 // frames that may yet come on streams that this side has reset
-	at      int64 // the engine's time of the last refill
+	at      int64 // engine time of the last refill
 	opened  int   // streams
-	resets  int   // of them, those that count against budgetResets
-	since   int64 // the engine's time at which resets was last reduced
+	resets  int   // streams that count against budgetResets
+	since   int64 // engine time at which resets was last reduced
 }
 
 func (b *budget) refill(n int) { b.tokens = min(b.tokens+n, budgetMax) }
 
-// sent notes that a DATA frame with n bytes was sent.
+// sent records that a DATA frame with n bytes was sent.
 func (b *budget) sent(n int) {
 	frames := budgetData + n/budgetDataBytes
 	b.refill(frames)
 	b.updates += int64(frames)
 }
 
-// spendUpdate takes a WINDOW_UPDATE off the budget. mu is held.
+// spendUpdate charges a WINDOW_UPDATE to the budget. mu is held.
 func (l *link) spendUpdate() *connError {
 	if l.budget.updates > 0 {
 		l.budget.updates--
@@ -60,7 +60,7 @@ func (l *link) spendUpdate() *connError {
 	return l.spend(1)
 }
 
-// spendLate takes a frame on a stream that is closed off the budget. mu is held.
+// spendLate charges a frame on a closed stream to the budget. mu is held.
 func (l *link) spendLate(id uint32) *connError {
 	if l.budget.late > 0 && l.closed.find(id) == closedByUs {
 		l.budget.late--
@@ -69,7 +69,7 @@ func (l *link) spendLate(id uint32) *connError {
 	return l.spend(1)
 }
 
-// spend takes n frames that carry nothing off the budget. mu is held.
+// spend charges n frames to the budget. mu is held.
 func (l *link) spend(n int) *connError {
 	b := &l.budget
 	if b.tokens -= n; b.tokens >= 0 {

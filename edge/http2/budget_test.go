@@ -12,7 +12,7 @@ import (
 
 // TestClientReadsInSmallSteps: Go's client takes up to 4 MiB of a response before it
 // is read. It then sends two WINDOW_UPDATE for each 4 KiB that are read, as
-// compress/gzip does. Other requests on the connection go on.
+// compress/gzip does. Other requests on the connection continue.
 func TestClientReadsInSmallSteps(t *testing.T) {
 	const size = 3 << 20
 	arrived, release, sent := make(chan struct{}), make(chan struct{}), make(chan struct{}, 10)

@@ -1,10 +1,10 @@
 package http2
 
-// closedRing remembers how the last streams were closed, because the meaning of
-// a late frame depends on it.
+// closedRing remembers how the last streams were closed, because the meaning of a late
+// frame depends on it.
 //
-// Frames on a stream that we have reset may arrive until the peer has seen the
-// reset. They are no fault, however many streams are closed meanwhile.
+// Frames on a stream that we have reset may arrive until the peer has seen the reset.
+// They are not an error, however many streams are closed meanwhile.
 type closedRing struct {
 	ids [64]uint32
 	how [64]closeKind
@@ -21,7 +21,7 @@ const (
 	closedUnknown closeKind = iota // too long ago to tell, or never open
 	closedBoth                     // both sides have ended it
 	closedByPeer                   // the peer has reset it
-	closedByUs                     // we have: frames may still be on their way
+	closedByUs                     // this side has reset it: frames may still be in flight
 )
 
 func (r *closedRing) add(id uint32, how closeKind) {

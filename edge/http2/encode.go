@@ -8,13 +8,13 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// Header blocks are encoded without the dynamic table, as nginx does: nothing
-// has to be kept per connection, blocks can be made in any order and outside
-// of any lock, and no string outlives its buffer. Huffman coding is left out,
-// too: it saves a part of a small number of bytes and costs both sides time.
+// Header blocks are encoded without the dynamic table, as nginx does: nothing has to be
+// kept per connection, blocks can be made in any order and outside of any lock, and no
+// string outlives its buffer. Huffman coding is left out, too: it saves few bytes and
+// costs both sides time.
 
-// staticNames are the field names of HPACK's static table with the index of
-// their first entry: RFC 7541, appendix A.
+// staticNames are the field names of HPACK's static table at the index of their first
+// entry: RFC 7541, appendix A.
 var staticNames = [...]string{
 	15: "accept-charset", "accept-encoding", "accept-language", "accept-ranges", "accept",
 	"access-control-allow-origin", "age", "allow", "authorization", "cache-control", "content-disposition",
@@ -40,8 +40,7 @@ const (
 	indexDate          = 33
 )
 
-// nameSlots finds the only name of staticNames that a name can be. A test
-// holds that no two share a slot.
+// nameSlots is a perfect hash table of staticNames. A test checks that no two share a slot.
 var nameSlots = func() (slots [256]uint8) {
 	for i, name := range staticNames {
 		if name != "" {
@@ -57,7 +56,7 @@ func nameSlot(name string) uint8 {
 	return uint8(n) + (name[0]|0x20)*2 + (name[n-2] | 0x20) + (name[n-1]|0x20)*39
 }
 
-// staticIndex is the index of a name in any letter case, 0 if there is none.
+// staticIndex returns the index of a name in any letter case, or 0.
 func staticIndex(name string) uint8 {
 	if len(name) < 2 {
 		return 0
@@ -68,7 +67,7 @@ func staticIndex(name string) uint8 {
 	return 0
 }
 
-// appendInt writes an integer behind a prefix of n bits: RFC 7541, section 5.1.
+// appendInt writes an integer after a prefix of n bits: RFC 7541, section 5.1.
 func appendInt(out []byte, first byte, n uint, value uint64) []byte {
 	most := uint64(1)<<n - 1
 	if value < most {
@@ -89,9 +88,8 @@ func appendText(out []byte, s string) []byte {
 	return append(appendInt(out, 0, 7, uint64(len(s))), s...)
 }
 
-// appendNamed writes a value for a name of the static table. Credentials are
-// marked as never to be indexed, by whoever passes them on, either: RFC 7541,
-// section 7.1.3.
+// appendNamed writes a value for a name of the static table. Credentials are marked as
+// never indexed, which also binds later hops: RFC 7541, section 7.1.3.
 func appendNamed(out []byte, index uint8, value string) []byte {
 	first := byte(0)
 	if index == indexAuthorization || index == indexCookie {
@@ -116,9 +114,8 @@ func appendField(out []byte, name, value string) []byte {
 	return appendText(out, value)
 }
 
-// appendFields writes fields, without those that end at this hop and without
-// what HTTP does not allow: a handler's mistake must not become the peer's
-// error.
+// appendFields encodes fields, except hop-by-hop and invalid ones. A handler's mistake
+// must not become a protocol error at the peer.
 func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) {
 	list := fields.All()
 	for i := range list {

@@ -17,14 +17,14 @@ const (
 	// defaultWindow is the flow control window before any SETTINGS.
 	defaultWindow = 65535
 	maxWindow     = 1<<31 - 1
-	// tableSize is that of HPACK's dynamic table before any SETTINGS.
+	// tableSize is the size of HPACK's dynamic table before any SETTINGS.
 	tableSize   = 4096
 	maxStreamID = 1<<31 - 1
 )
 
 const preface = http2.ClientPreface
 
-// frameHeader is what every frame begins with: RFC 9113, section 4.1.
+// frameHeader is the start of every frame: RFC 9113, section 4.1.
 type frameHeader struct {
 	length int
 	kind   http2.FrameType
@@ -129,12 +129,10 @@ func appendSettings(out []byte, settings ...http2.Setting) []byte {
 	return out
 }
 
-// connError is what ends a connection: the code of the GOAWAY and the reason that
-// is counted.
+// connError ends a connection. code is sent in GOAWAY, and reason is counted.
 type connError struct {
 	code   http2.ErrCode
 	reason codec.Reason
 }
 
-// Error says what was wrong.
 func (f *connError) Error() string { return f.reason.Error() + " (" + f.code.String() + ")" }

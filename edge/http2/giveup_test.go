@@ -14,7 +14,7 @@ import (
 )
 
 // TestGivenUpRequestsCostNobodyElse: answers to many requests that were given up
-// arrive late, all at once. The connection goes on for the others.
+// arrive late, all at once. The connection continues for the others.
 func TestGivenUpRequestsCostNobodyElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transport, listener := newPipeTransport(t, codec.TransportOptions{})

@@ -20,20 +20,19 @@ const (
 	sawStatus
 )
 
-// headerBlock is a header section that is being decoded. fields are those that are
-// passed on; the rest is for this hop.
+// headerBlock is a header section that is being decoded. fields holds the end-to-end fields.
 type headerBlock struct {
 	fields exchange.Fields
 
 	method, scheme, authority, path, protocol, status string
 
 	seen       uint8
-	regular    bool // a field that is no pseudo-header field has come
+	regular    bool // a regular field has been decoded
 	size       int  // RFC 9113, section 6.5.2
 	count      int
 	maxSize    int
 	maxCount   int
-	trimValues bool // whitespace at the ends of a value is forgiven: Go's servers send it
+	trimValues bool // whitespace at the ends of a value is removed: Go's servers send it
 	// malformed is the first error. overLimit is the limit that was exceeded;
 	// later fields are then ignored.
 	malformed, overLimit codec.Reason
@@ -41,7 +40,7 @@ type headerBlock struct {
 	codec.HopFields // Length is -1 if none is announced
 	teTrailers      bool
 	cookies         []string // values of its Cookie fields
-	cookieAt        int      // where the joined one is in fields
+	cookieAt        int      // index of the joined Cookie field in fields
 }
 
 // reset makes b ready for another block and keeps its memory.
@@ -53,7 +52,7 @@ func (b *headerBlock) reset() {
 
 func (b *headerBlock) setMalformed(reason codec.Reason) { b.malformed = cmp.Or(b.malformed, reason) }
 
-// emit takes one field. It is called by the decoder.
+// emit receives one field from the decoder.
 func (b *headerBlock) emit(f hpack.HeaderField) {
 	b.size += len(f.Name) + len(f.Value) + 32
 	if f.Name != "cookie" || len(b.cookies) == 0 {
@@ -95,7 +94,7 @@ func (b *headerBlock) emit(f hpack.HeaderField) {
 	}
 }
 
-// addPseudo takes a pseudo-header field: RFC 9113, section 8.3.
+// addPseudo records a pseudo-header field: RFC 9113, section 8.3.
 func (b *headerBlock) addPseudo(f hpack.HeaderField) {
 	var bit uint8
 	var to *string
@@ -123,7 +122,7 @@ func (b *headerBlock) addPseudo(f hpack.HeaderField) {
 	*to = f.Value
 }
 
-// addHopByHop notes a field that ends at this hop.
+// addHopByHop records a hop-by-hop field.
 func (b *headerBlock) addHopByHop(field exchange.Field) {
 	switch field.ID {
 	case exchange.FieldTE:
@@ -141,8 +140,7 @@ func (b *headerBlock) addHopByHop(field exchange.Field) {
 	}
 }
 
-// addCookie takes a Cookie field. Browsers send one for each cookie: RFC 9113,
-// section 8.2.3.
+// addCookie records a Cookie field. Browsers send one for each cookie: RFC 9113, section 8.2.3.
 func (b *headerBlock) addCookie(field exchange.Field) {
 	if len(b.cookies) == 0 {
 		b.cookieAt = b.fields.Len()

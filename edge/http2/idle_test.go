@@ -46,7 +46,7 @@ func TestQuietConnectionsHoldLittle(t *testing.T) {
 	if each := (int64(with) - int64(without)) / n; each > 12<<10 {
 		t.Errorf("a quiet connection holds %d bytes", each)
 	}
-	// They go on where they were.
+	// They continue where they were.
 	client := dialRaw(t, r.address)
 	client.headers(1, true, get("a", "b")...)
 	client.response(1)

@@ -25,22 +25,20 @@ const (
 	lowMemoryWindow = 16 << 10
 )
 
-// errEnded: the connection was ended in an orderly way.
+// errEnded: the connection was ended gracefully.
 var errEnded = errors.New("connection ended")
 
-// side is what differs between the two ends of a connection. Its methods are
-// called by the reader, without locks.
+// side is the server or client part of a connection. The reader calls it without locks.
 type side interface {
-	// onHeaders takes a header section, which is in link.block.
+	// onHeaders handles a header section, which is in link.block.
 	onHeaders(id uint32, end bool) *connError
-	// onGoAway takes the peer's word that it will not process streams above last.
+	// onGoAway handles GOAWAY: the peer will not process streams above last.
 	onGoAway(last uint32, code http2.ErrCode)
-	// onBatchEnd is called when all received frames have been processed. It has the
-	// queue written.
+	// onBatchEnd is called when all received frames have been processed. It flushes the queue.
 	onBatchEnd()
 }
 
-// linkOptions are what both ends of a connection are configured by.
+// linkOptions configure a connection of either side.
 type linkOptions struct {
 	client       bool
 	counts       *codec.Rejections
@@ -149,12 +147,12 @@ type partialHeader struct {
 	frames int
 }
 
-// peerSettings are what the peer allows.
+// peerSettings are the values of the peer's SETTINGS.
 type peerSettings struct {
 	window  int64 // of a new stream
 	streams uint32
 	table   uint32 // of the decoder
-	shrunk  bool   // the table is smaller than it was, which the next header section must take note of
+	shrunk  bool   // the table has shrunk, which the next header section must acknowledge
 	connect bool   // extended CONNECT: RFC 8441
 }
 
@@ -231,7 +229,7 @@ func (l *link) unlock() {
 	panic(cause) // Engine.OnPanic reports it
 }
 
-// read takes frames until the connection ends, and returns why it does.
+// read calls readFrames and converts a panic to an error.
 func (l *link) read() (err error) {
 	if !l.eng.OnPanic.Do(func() { err = l.readFrames() }) {
 		return exchange.ErrPanicked
@@ -239,8 +237,7 @@ func (l *link) read() (err error) {
 	return err
 }
 
-// fill reads more bytes. A connection that has been quiet for a while waits
-// without a buffer.
+// fill reads more bytes. An idle connection waits without a buffer.
 func (l *link) fill() error {
 	if l.in == nil {
 		n, err := l.readInto(l.one[:])
@@ -262,7 +259,7 @@ func (l *link) fill() error {
 	}
 	n, err := l.readInto(in.B[in.W:])
 	if n > 0 {
-		in.W += n // else the buffer may be another's by now
+		in.W += n // if n is 0, readInto may have released the buffer
 	}
 	return err
 }
@@ -298,9 +295,8 @@ func (l *link) readInto(p []byte) (int, error) {
 	return 0, nil
 }
 
-// unpin makes the decoder, which keeps a view of what it was given last, let
-// go of the buffer: it is given a header section of one field in a byte of the
-// connection's own, which changes nothing.
+// unpin makes the decoder drop its reference to the read buffer. The decoder keeps its
+// last input, so it gets a one-byte header section that has no effect.
 func (l *link) unpin() {
 	l.one[0] = 0x80 | indexMethodGET
 	l.dec.SetEmitEnabled(false)
@@ -315,7 +311,7 @@ func (l *link) unpin() {
 // held, so that the reader, which clears the deadline before it checks, cannot
 // miss a change.
 func (l *link) wakeReader() {
-	_ = l.nc.SetReadDeadline(time.Unix(1, 0)) // it fails on a closed connection only
+	_ = l.nc.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection
 }
 
 // fail ends all streams. mu is held.
@@ -340,14 +336,13 @@ func (l *link) kill(err error) {
 // closeSocket closes the connection without waiting for the peer.
 func (l *link) closeSocket() { socket.CloseTCP(l.nc) }
 
-// end has the reader end the connection in an orderly way. mu is held.
+// end makes the reader close the connection gracefully. mu is held.
 func (l *link) end() {
 	l.ending = true
 	l.wakeReader()
 }
 
-// bufferIdleTime is how long a connection has no stream before it lets go of its
-// buffer.
+// bufferIdleTime is how long a connection is idle before it releases its read buffer.
 const bufferIdleTime = time.Second
 
 // sweepLink enforces the deadlines that clients and servers share. It reports
@@ -366,9 +361,9 @@ func (l *link) sweepLink(now int64) bool {
 	}
 	l.mu.Lock()
 	defer l.unlock()
-	// A blocked stream waits for its turn. That says nothing against the peer while
-	// others get theirs, for up to two rounds. After that, the stream waits because the
-	// peer does not take what it has sent already: see share.
+	// While other streams make progress, a blocked stream is only waiting for its turn, so
+	// its timeout restarts for up to two rounds. After that, the cause is that the peer does
+	// not read this stream: see windowShare.
 	moves, rounds := l.bodySent-l.bodySwept >= minProgress, int64(2*len(l.streams)*maxFrame)
 	if moves {
 		l.bodySwept = l.bodySent

@@ -22,7 +22,7 @@ var (
 	errStreamClosed = &connError{http2.ErrCodeStreamClosed, codec.ReasonStreamClosed}
 )
 
-// readFrames takes frames until the connection ends, and returns why it does.
+// readFrames handles frames until the connection ends, and returns the cause.
 func (l *link) readFrames() error {
 	for {
 		for l.in != nil && l.in.W-l.in.R >= frameHeaderLen {
@@ -64,7 +64,7 @@ func (l *link) limitRead() {
 	}
 }
 
-// frame takes one frame.
+// frame handles one frame.
 func (l *link) frame(h frameHeader, p []byte) *connError {
 	if l.readUntil.Load() != 0 && !l.partial.active {
 		l.readUntil.Store(0)
@@ -111,7 +111,7 @@ func (l *link) frame(h frameHeader, p []byte) *connError {
 	}
 }
 
-// unpad takes the padding off a payload.
+// unpad removes the padding from a payload.
 func unpad(h frameHeader, p []byte) ([]byte, *connError) {
 	if !h.flags.Has(http2.FlagDataPadded) {
 		return p, nil
@@ -203,15 +203,15 @@ func (l *link) dataFrame(h frameHeader, p []byte) *connError {
 	return nil
 }
 
-// overMemoryLimit reports whether memory is short and this client has sent more that
-// nobody has pulled yet than a new connection may. (Envoy resets streams in the
-// same way when memory is short.) mu is held.
+// overMemoryLimit reports whether memory is short and this client has more unpulled bytes
+// than a new connection may have. (Envoy resets streams in the same way when memory is
+// short.) mu is held.
 func (l *link) overMemoryLimit() bool {
 	waiting := l.connWindow() - l.recvWindow - l.credit
 	return !l.opts.client && waiting > defaultWindow && l.eng.Buffered.Load() > 2*maxBuffered
 }
 
-// endReceived notes that everything was received. mu is held.
+// endReceived records that everything was received. mu is held.
 func (st *stream) endReceived() {
 	st.peerEnded = true
 	if st.ended {
@@ -239,7 +239,7 @@ func (l *link) headersFrame(h frameHeader, p []byte) *connError {
 	return l.fragment(h, p)
 }
 
-// fragment takes a part of a header section.
+// fragment handles a part of a header section.
 func (l *link) fragment(h frameHeader, p []byte) *connError {
 	o := &l.partial
 	o.bytes += len(p)

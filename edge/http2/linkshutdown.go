@@ -15,8 +15,8 @@ import (
 // lingerTimeout is how long a peer may take to read the last frames.
 const lingerTimeout = time.Second
 
-// shutdown ends the connection after the reader has ended with err, with GOAWAY
-// for a fault. A server then lets the client read the last frames.
+// shutdown ends the connection after the reader has ended with err, with GOAWAY for a
+// connError. A server then lets the client read the last frames.
 func (l *link) shutdown(err error) {
 	if l.writeLastFrames(err) && !l.opts.client {
 		timeout := lingerTimeout
@@ -36,8 +36,8 @@ func (l *link) shutdown(err error) {
 }
 
 // writeLastFrames fails the streams and writes the last frames, with GOAWAY for a
-// fault. It reports whether they were written: they are dropped if the
-// connection is broken or the peer does not read.
+// connError. It reports whether they were written: they are dropped if the connection is
+// broken or the peer does not read.
 func (l *link) writeLastFrames(err error) bool {
 	broken, ok := errors.AsType[*connError](err)
 	l.mu.Lock()

@@ -19,8 +19,7 @@ const (
 	controlLimit = 1000
 )
 
-// output returns the queue. The caller appends to it and passes it to put. mu is
-// held.
+// output returns the queue. The caller appends to it and calls setOutput. mu is held.
 func (l *link) output() []byte {
 	if l.out == nil {
 		l.outBuffer = l.eng.GetBuffer(codec.BufferIO)
@@ -29,7 +28,7 @@ func (l *link) output() []byte {
 	return l.out
 }
 
-// setOutput takes the queue after something was appended to it. mu is held.
+// setOutput stores the queue after something was appended to it. mu is held.
 func (l *link) setOutput(out []byte) {
 	l.queued += int64(len(out) - len(l.out))
 	l.out = out
@@ -46,7 +45,7 @@ func (l *link) appendHeader(encoded []byte, id uint32, end bool) []byte {
 	return appendHeaderBlock(l.output(), encoded, id, end, maxFrame)
 }
 
-// queueReply queues a reply to a frame of the peer. It returns a fault if the peer
+// queueReply queues a reply to a frame of the peer. It returns a connError if the peer
 // does not read such replies. mu is held.
 func (l *link) queueReply(out []byte) *connError {
 	l.setOutput(out)
@@ -104,7 +103,7 @@ func (l *link) Run() {
 	l.stopFlushing()
 }
 
-// stopFlushing notes that nobody writes the queue any more. mu is held.
+// stopFlushing ends a flush. mu is held.
 func (l *link) stopFlushing() {
 	l.flushing = false
 	if l.broken {
@@ -114,15 +113,14 @@ func (l *link) stopFlushing() {
 	l.changed.Broadcast()
 }
 
-// freeOut gives a queue's buffer back; one that had to grow is left to the
-// garbage collector.
+// freeOut releases a queue's buffer, unless the queue has outgrown it.
 func (l *link) freeOut(out []byte, home *codec.Buffer) {
 	if home != nil && cap(out) == len(home.B) {
 		l.eng.PutBuffer(home)
 	}
 }
 
-// write writes what is queued now. mu is held, but not while it writes.
+// write writes the current queue. mu is held, but not while it writes.
 func (l *link) write() {
 	out, home := l.out, l.outBuffer
 	l.out, l.outBuffer, l.control = nil, nil, 0
@@ -167,8 +165,8 @@ func (l *link) nextBlocked() *stream {
 	return nil
 }
 
-// returnConnWindow returns n bytes to the connection's flow-control window.
-// WINDOW_UPDATE is queued once enough of them have come together. mu is held.
+// returnConnWindow returns n bytes to the connection's flow-control window. WINDOW_UPDATE
+// is queued once enough have accumulated. mu is held.
 func (l *link) returnConnWindow(n int64) {
 	l.credit += n
 	if l.credit >= l.window/2 && l.err == nil {

@@ -29,7 +29,7 @@ func recovering(t *testing.T) (*codec.Engine, *atomic.Int64) {
 	return engine, count
 }
 
-// TestPanicEndsItsRequestAlone: others on the same connection go on, and the
+// TestPanicEndsItsRequestAlone: others on the same connection continue, and the
 // handler is told of each end.
 func TestPanicEndsItsRequestAlone(t *testing.T) {
 	engine, count := recovering(t)

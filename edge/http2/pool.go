@@ -11,7 +11,7 @@ import (
 
 // queuedExchange is an exchange that waits for a slot on a connection.
 type queuedExchange struct {
-	accept, handshake time.Duration // time limits for opening a connection; see exchange.Dialer.Times
+	accept, handshake time.Duration // see codec.TransportOptions.ConnectTimeouts
 	worst             connState     // the worst state of a connection that suits it
 
 	ready   chan struct{}   // closed when conn or failure is set
@@ -48,7 +48,7 @@ func (t *Transport) get(x *exchange.Exchange) (*upstreamConn, *exchange.Error) {
 	gone := make(cancelSignal, 1)
 	if x.Await(gone) == nil {
 		t.wait(w, x, gone)
-		_ = x.Await(nil) // it fails for a non-nil argument only
+		_ = x.Await(nil) // Await(nil) cannot fail
 	}
 	return t.stopWaiting(w, x)
 }
@@ -175,9 +175,8 @@ func (t *Transport) full() bool {
 	return len(t.conns)+t.connecting >= t.options.MaxConns
 }
 
-// awaitingSettings returns the number of connections that may turn out to take more
-// exchanges than the one that they take before the endpoint's settings have come.
-// mu is held.
+// awaitingSettings returns the number of connections whose capacity may grow beyond one
+// exchange when the endpoint's settings arrive. mu is held.
 func (t *Transport) awaitingSettings() (n int) {
 	for _, c := range t.conns {
 		if !c.slotsKnown && t.options.MaxStreamsPerConn > 1 {
@@ -233,8 +232,7 @@ func (t *Transport) dial(w *queuedExchange) {
 	t.fail(failure)
 }
 
-// connected puts a new connection into use. It reports false if the transport is
-// closed.
+// connected puts a new connection into use. It returns false if the transport is closed.
 func (t *Transport) connected(c *upstreamConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -287,7 +285,7 @@ func (t *Transport) assignSlots(worst connState) {
 	}
 }
 
-// serveQueue serves the queue after a connection has become better.
+// serveQueue assigns slots after a connection's state has improved.
 func (t *Transport) serveQueue() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -305,10 +303,10 @@ func (t *Transport) setSlots(c *upstreamConn, slots int) {
 	t.grow()
 }
 
-// leastUsed returns the connection with the fewest exchanges that has a free
-// slot, or nil. It returns one whose state is worse than worst only if no other can
-// be opened. A new connection on which the endpoint has not answered is used at once
-// if there is none but suspected ones beside it. mu is held.
+// leastUsed returns the connection with the fewest exchanges that has a free slot, or
+// nil. It returns one whose state is worse than worst only if no other can be opened. A
+// new connection on which the endpoint has not answered is used at once if all others are
+// suspected. mu is held.
 func (t *Transport) leastUsed(worst connState) *upstreamConn {
 	var least *upstreamConn
 	var state connState
@@ -332,7 +330,7 @@ func (t *Transport) reserve(c *upstreamConn) {
 	t.inFlight++
 }
 
-// release gives a slot on a connection back.
+// release frees a slot on a connection.
 func (t *Transport) release(c *upstreamConn) {
 	t.mu.Lock()
 	c.reserved--
@@ -387,7 +385,7 @@ func (t *Transport) connClosed() {
 	t.sockets--
 }
 
-// respondedRecently reports whether a response has come in the last minute.
+// respondedRecently reports whether a response has arrived in the last minute.
 func (t *Transport) respondedRecently() bool {
 	last := t.responded.Load()
 	return last != 0 && t.eng.Now()-last < int64(time.Minute)

@@ -10,14 +10,14 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// requestBody is a request's body as the transport pulls it, perhaps on a
-// goroutine of its own while the response is written already.
+// requestBody is the body of a client's request. A transport may pull it on another
+// goroutine while the response is being written.
 type requestBody struct {
 	ss   *serverStream
 	pace codec.Pace
 
 	mu         sync.Mutex
-	continued  bool // mu; 100 (Continue) was sent or is not to be sent any more
+	continued  bool // mu; 100 (Continue) was sent or is not needed
 	responding bool // mu; the final response has begun
 }
 
@@ -49,7 +49,7 @@ func (b *requestBody) Next() ([]byte, error) {
 	return nil, b.classify(err)
 }
 
-// classify makes an error of the exchange of one of receiving the body.
+// classify counts an error of receiving the body and converts it to an exchange error.
 func (b *requestBody) classify(err error) *exchange.Error {
 	if errors.Is(err, exchange.ErrTimeout) {
 		b.ss.conn.srv.Rejected[codec.ReasonBodyTimeout].Add(1)
@@ -92,7 +92,7 @@ func (b *requestBody) sendContinue() {
 	}
 	b.continued = true
 	if !b.responding && b.ss.waits() {
-		_ = b.ss.interim(100, nil) // a stream that is over shows by the pull
+		_ = b.ss.interim(100, nil) // if the stream has ended, the pull fails too
 	}
 }
 
@@ -103,9 +103,9 @@ func (b *requestBody) responseStarted() bool {
 	return b.responding
 }
 
-// startResponse notes that the final response begins: it is too late for 100. If the
-// endpoint may still read the body, a client that waits for 100 gets it first.
-// Otherwise client and endpoint could wait for each other.
+// startResponse records that the final response begins: it is too late for 100. If the
+// endpoint may still read the body, a client that waits for 100 gets it first. Otherwise
+// client and endpoint could wait for each other.
 func (b *requestBody) startResponse(x *exchange.Exchange) {
 	if x.Request.ExpectContinue && x.Response.MayReadRequest() {
 		b.sendContinue()

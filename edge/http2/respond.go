@@ -12,8 +12,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// respond writes the response, and returns what went wrong within it. A wish
-// to close the connection is met by ending the stream: others share it.
+// respond writes the response. It ignores CloseConnection, because other streams share the connection.
 func (ss *serverStream) respond() *exchange.Error {
 	x := &ss.exchange
 	resp := &x.Response
@@ -42,24 +41,24 @@ func (ss *serverStream) respond() *exchange.Error {
 	if body == nil {
 		failure := ss.sendHead(true, true)
 		if failure == nil && resp.Body != nil {
-			_, _ = resp.Body.Next() // the endpoint may still be at work; the response is whole however that ends
+			_, _ = resp.Body.Next() // let the endpoint finish; the response is complete either way
 		}
 		return failure
 	}
 	return ss.sendBody(body)
 }
 
-// replace answers with a status alone.
+// replace replaces the response by one that has only a status.
 func (ss *serverStream) replace(status int) {
 	resp := &ss.exchange.Response
 	if resp.Body != nil {
-		_ = resp.Body.Close() // it is not wanted
+		_ = resp.Body.Close()
 	}
 	resp.Reset()
 	resp.Status = status
 }
 
-// sendHead queues the encoded header section, and writes what is queued.
+// sendHead queues the encoded header section. With write, it also flushes.
 func (ss *serverStream) sendHead(end, write bool) *exchange.Error {
 	l := ss.l
 	l.mu.Lock()
@@ -114,7 +113,7 @@ func (ss *serverStream) sendBody(body exchange.Body) *exchange.Error {
 				return brokenBody(codec.ErrBodyLength)
 			}
 		}
-		// What has arrived is written together, with the end if that has come.
+		// Flush only before a wait, so that buffered pieces and the end share a write.
 		if failure := ss.sendPiece(piece, false, exchange.MayWait(body)); failure != nil {
 			return failure
 		}
@@ -149,8 +148,7 @@ func (ss *serverStream) endBody(body exchange.Body, piece []byte) *exchange.Erro
 	return ss.sendHead(true, true)
 }
 
-// respondFailed converts an error of sending the response into one of the
-// exchange.
+// respondFailed converts an error of sending the response to an exchange error.
 func (ss *serverStream) respondFailed(err error) *exchange.Error {
 	failure := ss.requestFailed(err)
 	failure.Phase, failure.Status = exchange.PhaseRespond, 0
@@ -159,8 +157,7 @@ func (ss *serverStream) respondFailed(err error) *exchange.Error {
 
 var _ exchange.Interim = (*serverStream)(nil)
 
-// WriteInterim implements [exchange.Interim]. Anything but 103 and other
-// informational responses that do not change the protocol is refused.
+// WriteInterim implements [exchange.Interim]. The status must be from 102 to 199.
 func (ss *serverStream) WriteInterim(status int, header *exchange.Fields) error {
 	if status < 102 || status > 199 {
 		return fmt.Errorf("http2: %d is not an interim response", status)
@@ -192,8 +189,7 @@ func (ss *serverStream) interim(status int, header *exchange.Fields) error {
 	return nil
 }
 
-// rejectRequest answers a request without a handler: with the status of reason,
-// or with a reset if it has none. mu is held.
+// rejectRequest answers an invalid request with a status or a reset, depending on reason. mu is held.
 func (c *serverConn) rejectRequest(id uint32, end bool, reason codec.Reason) *connError {
 	status := reason.Status()
 	if reason.Resets() {

@@ -39,18 +39,16 @@ func (ur *upstreamRequest) Next() ([]byte, error) {
 	failure := ur.classify(exchange.PhaseReceive, err)
 	failure.Wrote = true
 	if late && failure.Timeout {
-		// The client took its time for what came before: this wait says nothing
-		// about the endpoint.
+		// A slow client used up the time before this pull, so the endpoint is not at fault.
 		failure.Fault = exchange.FaultGateway
 	}
 	ur.finish()
 	return nil, failure
 }
 
-// bodyComplete reports whether all announced bytes of the response have come. If its
-// stream then ends in any other way than with END_STREAM, or not in time, the
-// response is still whole. The head must have come, and mu is held unless the call
-// is finished.
+// bodyComplete reports whether all announced bytes of the response have arrived. If its
+// stream then ends in any other way than with END_STREAM, or not in time, the response is
+// still whole. The head must have arrived, and mu is held unless the request is finished.
 func (ur *upstreamRequest) bodyComplete() bool {
 	return exchange.Bodyless(ur.method, ur.status) || ur.announced >= 0 && ur.left == 0
 }

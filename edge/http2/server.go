@@ -1,20 +1,19 @@
-// Package http2 is a strict HTTP/2 codec for both sides of a gateway, gRPC
-// included: Server turns a client's connection into exchanges, Transport
-// carries exchanges to one endpoint.
+// Package http2 is a strict HTTP/2 codec for both sides of a gateway, gRPC included:
+// Server turns a client's connection into exchanges, Transport carries exchanges to one
+// endpoint.
 //
-// It uses the HPACK decoder and the vocabulary of golang.org/x/net/http2, but
-// not its server, whose cost per request is several times higher, nor its
-// Framer, which allocates per frame: frames are taken from and put into the
-// buffers that are read and written.
+// It uses the HPACK decoder and the constants of golang.org/x/net/http2, but not its
+// server, whose cost per request is several times higher, nor its Framer, which allocates
+// per frame: frames are parsed and built directly in the I/O buffers.
 //
-// A connection is one goroutine that reads; each stream's handler runs on a
-// goroutine of a pool. Writers append to a queue, and one goroutine at a time
-// writes what all of them have queued. No timer is set per request: a wait notes
-// its deadline, and an [codec.Engine] checks all of them every 100 ms.
+// A connection is one goroutine that reads; each stream's handler runs on a goroutine of
+// a pool. Writers append to a queue, and one goroutine at a time writes what all of them
+// have queued. No timer is set per request: a wait stores its deadline, and a
+// [codec.Engine] checks all of them every 100 ms.
 //
-// A connection holds at most: for each stream a header section and its window in
-// received bodies, 64 KiB of input, and 128 KiB of output. A quiet one holds
-// about 4 KiB and a goroutine.
+// A connection holds at most: for each stream a header section and its window in received
+// bodies, 64 KiB of input, and 128 KiB of output. An idle one holds about 4 KiB and a
+// goroutine.
 package http2
 
 import (
@@ -27,7 +26,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// Server serves HTTP/2 connections that somebody else accepts.
+// Server serves HTTP/2 connections that a listener has accepted.
 type Server struct {
 	codec.Server[*serverConn]
 	link    linkOptions
@@ -35,7 +34,7 @@ type Server struct {
 	tunnels atomic.Int64 // open
 }
 
-// NewServer returns a server, which does nothing by itself.
+// NewServer returns a server, or an error if the options are invalid.
 func NewServer(options codec.ServerOptions) (*Server, error) {
 	s := new(Server)
 	if err := s.Init(options); err != nil {
@@ -74,7 +73,7 @@ func (s *Server) ServeConn(nc net.Conn, info exchange.Conn) {
 // errDrained is the cause of exchanges that outlived a drain.
 var errDrained = fmt.Errorf("server drained: %w", exchange.ErrInterrupted)
 
-// Stats returns the current numbers.
+// Stats returns the current statistics.
 func (s *Server) Stats() codec.ServerStats {
 	stats := s.Counters()
 	stats.Tunnels = int(s.tunnels.Load())

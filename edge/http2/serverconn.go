@@ -11,8 +11,8 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// goAwayTimeout is how long the first GOAWAY may take to reach the client when it
-// does not answer the PING behind it (Envoy's drain_timeout).
+// goAwayTimeout is how long the first GOAWAY may take to reach the client when it does
+// not answer the PING after it (Envoy's drain_timeout).
 const goAwayTimeout = 5 * time.Second
 
 // serverConn is one client's connection.
@@ -21,14 +21,14 @@ type serverConn struct {
 	srv  *Server
 	info exchange.Conn
 
-	// ready are the streams opened by the received frames that are being
-	// processed. Their handlers start after the last of these frames, so that a
-	// small body has come already.
+	// ready are the streams opened by the received frames that are being processed. Their
+	// handlers start after the last of these frames, so that a small body has arrived
+	// already.
 	ready []*serverStream
 	now   time.Time // of these frames
 
 	draining bool // mu; the first GOAWAY is sent
-	closing  bool // mu; the last is: the connection ends after its streams
+	closing  bool // mu; the last GOAWAY is sent: the connection ends after its streams
 	handlers int  // mu; handlers that are not done
 }
 
@@ -64,7 +64,7 @@ func (c *serverConn) serve() {
 	}
 }
 
-// readPreface reads what a client's connection begins with.
+// readPreface reads the client's connection preface.
 func (c *serverConn) readPreface() error {
 	c.limitRead()
 	for {
@@ -84,7 +84,7 @@ func (c *serverConn) readPreface() error {
 	}
 }
 
-// cancelAll tells the handlers that the client has gone.
+// cancelAll cancels the exchanges of all streams.
 func (c *serverConn) cancelAll() {
 	cause := exchange.ErrClientGone
 	c.mu.Lock()
@@ -167,7 +167,7 @@ func (c *serverConn) handlerDone() {
 // responses.
 func (c *serverConn) onGoAway(uint32, http2.ErrCode) {}
 
-// drain begins to end the connection: RFC 9113, section 6.8.
+// Drain begins to end the connection: RFC 9113, section 6.8.
 func (c *serverConn) Drain() {
 	c.mu.Lock()
 	defer c.unlock()
@@ -175,8 +175,7 @@ func (c *serverConn) Drain() {
 	c.flushAsync()
 }
 
-// firstGoAway asks the client to open no more streams here. Those that it opens until it
-// knows are served. mu is held.
+// firstGoAway asks the client to open no more streams. Streams in flight are still served. mu is held.
 func (c *serverConn) firstGoAway() {
 	if c.draining {
 		return
@@ -198,10 +197,10 @@ func (c *serverConn) lastGoAway() {
 	c.maybeEnd()
 }
 
-// cut ends the connection at once, with its streams.
+// Abort ends the connection at once, with its streams.
 func (c *serverConn) Abort() { c.kill(errDrained) }
 
-// sweep implements [codec.Sweepable].
+// Sweep implements [codec.Sweepable].
 func (c *serverConn) Sweep(now int64) {
 	if !c.sweepLink(now) {
 		return
@@ -273,12 +272,12 @@ func (c *serverConn) onHeaders(id uint32, end bool) *connError {
 	return nil
 }
 
-// trailers takes a second header section of a stream. mu is held.
+// trailers handles a second header section of a stream. mu is held.
 func (c *serverConn) trailers(st *stream, end bool) *connError {
 	if st.reset == closedByPeer || st.peerEnded && st.reset == closedUnknown {
 		return errStreamClosed
 	}
-	if st.err == nil { // else frames for it are ignored
+	if st.err == nil { // otherwise frames for it are ignored
 		if reason := st.parseTrailer(&c.block, end); reason != codec.ReasonNone {
 			return c.rejectStream(st.id, http2.ErrCodeProtocol, reason)
 		}

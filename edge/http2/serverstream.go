@@ -17,7 +17,7 @@ type serverStream struct {
 	conn     *serverConn
 	exchange exchange.Exchange
 	body     requestBody
-	encoded  []byte // scratch of header sections
+	encoded  []byte // scratch space for header sections
 }
 
 var _ codec.Job = (*serverStream)(nil)
@@ -28,8 +28,7 @@ func newServerStream() *serverStream {
 	return ss
 }
 
-// parseRequest builds the request from the connection's header section, or returns what
-// is wrong with that.
+// parseRequest validates the connection's header section and builds the request from it.
 func (ss *serverStream) parseRequest(c *serverConn, end bool) codec.Reason {
 	ss.conn = c
 	b := &c.block
@@ -71,8 +70,8 @@ func (ss *serverStream) parseRequest(c *serverConn, end bool) codec.Reason {
 	return codec.ReasonNone
 }
 
-// parseTarget takes what the pseudo-header fields say: RFC 9113, section 8.3.1,
-// and RFC 8441, section 4.
+// parseTarget validates the pseudo-header fields and copies them to req: RFC 9113,
+// section 8.3.1, and RFC 8441, section 4.
 func parseTarget(b *headerBlock, req *exchange.Request, maxTarget int) codec.Reason {
 	const target = sawMethod | sawScheme | sawPath
 	connect := b.method == http.MethodConnect
@@ -118,7 +117,7 @@ func parseTarget(b *headerBlock, req *exchange.Request, maxTarget int) codec.Rea
 	return codec.ReasonNone
 }
 
-// run has the handler answer the request. It is the job of a worker.
+// Run implements [codec.Job]. It calls the handler and writes its response.
 func (ss *serverStream) Run() {
 	c, x := ss.conn, &ss.exchange
 	handler, panics := c.srv.Options.Handler, c.eng.OnPanic
@@ -138,7 +137,7 @@ func (ss *serverStream) Run() {
 		func() { handler.Done(x, failure.ErrorOrNil()) },
 		func() { x.Release() },
 	) && noPanic
-	if noPanic { // else another goroutine may still use it
+	if noPanic { // otherwise another goroutine may still use it
 		ss.recycle()
 	}
 }
@@ -150,7 +149,7 @@ func (ss *serverStream) finish(failure *exchange.Error) {
 	c.mu.Lock()
 	defer c.unlock()
 	if piece := ss.unpulled(); piece > 0 && ss.peerEnded && !ss.pulled {
-		ss.exchange.RequestBytes = piece // it was sent on without being pulled
+		ss.exchange.RequestBytes = piece // it was forwarded without being pulled
 	}
 	switch {
 	case ss.ended && (failure == nil || failure.Fault == exchange.FaultUpstream):
@@ -175,7 +174,7 @@ func (ss *serverStream) finish(failure *exchange.Error) {
 	c.flush()
 }
 
-// removeUnserved takes a stream that nobody has worked on off the connection.
+// removeUnserved removes a stream whose handler never started.
 func (ss *serverStream) removeUnserved() {
 	ss.l.mu.Lock()
 	defer ss.l.unlock()
@@ -203,8 +202,7 @@ func (ss *serverStream) recycle() {
 	srv.streams.Put(ss)
 }
 
-// requestFailed converts an error of receiving the request into one of the
-// exchange.
+// requestFailed converts an error of receiving the request to an exchange error.
 func (ss *serverStream) requestFailed(err error) *exchange.Error {
 	failure := &exchange.Error{Phase: exchange.PhaseSend, Fault: exchange.FaultClient, Wrote: true, Err: err}
 	reset, wasReset := errors.AsType[resetError](err)

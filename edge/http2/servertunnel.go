@@ -8,8 +8,7 @@ import (
 	"github.com/grayfed/grayfed/edge/tunnel"
 )
 
-// serveTunnel answers 200, which is what 101 is to an extended CONNECT, and
-// carries bytes both ways.
+// serveTunnel accepts an extended CONNECT with status 200, and carries bytes both ways.
 func (ss *serverStream) serveTunnel() *exchange.Error {
 	x := &ss.exchange
 	if x.Response.Status != 101 || x.Request.Upgrade == "" {

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// settingsFrame takes the peer's settings: RFC 9113, section 6.5.
+// settingsFrame handles the peer's settings: RFC 9113, section 6.5.
 func (l *link) settingsFrame(h frameHeader, p []byte) *connError {
 	if bad := l.spend(1 + len(p)/60); bad != nil {
 		return bad
@@ -29,7 +29,7 @@ func (l *link) settingsFrame(h frameHeader, p []byte) *connError {
 	return l.queueReply(out)
 }
 
-// setting applies one. mu is held.
+// setting applies one setting. mu is held.
 func (l *link) setting(s http2.Setting) *connError {
 	switch s.ID {
 	case http2.SettingEnablePush:
@@ -67,7 +67,7 @@ func (l *link) setting(s http2.Setting) *connError {
 	return nil
 }
 
-// What the data of a PING that was sent stands for.
+// The payloads of PINGs, by purpose.
 var (
 	pingHealth = [8]byte{'h', 'e', 'a', 'l', 't', 'h'}
 	pingDrain  = [8]byte{'d', 'r', 'a', 'i', 'n'}

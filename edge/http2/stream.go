@@ -13,20 +13,19 @@ import (
 )
 
 // errWindow: the peer has not opened a flow-control window in time.
-var errWindow = fmt.Errorf("window: %w", exchange.ErrTimeout)
+var errWindow = fmt.Errorf("wait for the flow-control window: %w", exchange.ErrTimeout)
 
 // resetError: the peer has reset the stream.
 type resetError struct{ code http2.ErrCode }
 
-// Error says with what code.
 func (e resetError) Error() string { return "stream was reset: " + e.code.String() }
 
 // stream is one stream of a connection. Streams are reused: after remove, only
 // the exchange that the stream carries may use it. The link's mu guards
 // everything, except where a comment says otherwise.
 type stream struct {
-	l       *link            // set before anybody else knows the stream
-	request *upstreamRequest // a transport's
+	l       *link            // set before the stream is shared
+	request *upstreamRequest // nil on a server
 	streamState
 
 	// The fields below are memory that the next stream reuses.
@@ -43,7 +42,7 @@ type stream struct {
 type streamState struct {
 	id uint32
 
-	x          *exchange.Exchange // a server's: what a reset cancels; nil while no handler has it
+	x          *exchange.Exchange // server only: the exchange that a reset cancels; nil without a handler
 	cancelling int                // cancellations of x in progress
 
 	err     error // why nothing more is received or sent
@@ -55,30 +54,30 @@ type streamState struct {
 
 // receiveState is the receiving half of a stream.
 type receiveState struct {
-	gotHeaders   bool  // its first header section has come; DATA may come only after that
+	gotHeaders   bool  // its first header section has arrived; DATA may come only after that
 	pulled       bool  // the first piece has begun to be pulled
-	drained      bool  // the puller's own; the last piece was pulled, and the end had come by then
+	drained      bool  // not guarded, only the puller uses it; the last piece and the end have been seen
 	stopped      bool  // pulls fail
 	window       int64 // the flow-control window that the peer is given, in bytes
 	recvWindow   int64 // bytes that the peer may send
 	credit       int64 // bytes to be given back to recvWindow
-	left         int64 // bytes missing of an announced length; -1: none was announced
+	left         int64 // remaining bytes of the announced length, or -1
 	peerEnded    bool
-	readUntil    int64         // the engine's time at which a pull in progress fails
+	readUntil    int64         // engine time at which a pull in progress fails
 	pullIdle     time.Duration // how long a pull may wait
-	pullUntil    int64         // the engine's time at which it fails whatever happens
+	pullUntil    int64         // absolute deadline of the pull
 	readTimedOut bool          // readUntil has passed
 }
 
 // sendState is the sending half of a stream.
 type sendState struct {
-	answered       bool          // a server's: the response has begun
+	answered       bool          // server only: the response has begun
 	sendWindow     int64         // bytes that may be sent; negative if the peer has made it smaller than what was sent
 	ended          bool          // everything was sent
 	blocked        bool          // it is in link.blocked
-	sendingHeaders bool          // what it waits to send is a header section, which needs no window
+	sendingHeaders bool          // it waits to send a header section, which needs no window
 	idle           time.Duration // how long a write may go without progress
-	writeUntil     int64         // the engine's time at which a write in progress fails
+	writeUntil     int64         // engine time at which a write in progress fails
 	waitsFrom      int64         // link.bodySent when that wait began
 }
 
@@ -128,8 +127,8 @@ func (st *stream) fail(err error) {
 	}
 }
 
-// cancel cancels the exchange that a server's stream carries. mu is held, but
-// not while it cancels: holds keeps the exchange from being reused meanwhile.
+// cancel cancels the exchange that a server's stream carries. mu is held, but not while
+// it cancels: the cancelling count keeps the exchange from being reused meanwhile.
 func (st *stream) cancel(cause error) {
 	if st.x == nil {
 		return
@@ -159,9 +158,9 @@ func (st *stream) abort(code http2.ErrCode, err error) {
 	st.l.setOutput(appendReset(st.l.output(), st.id, code))
 }
 
-// resetByPeer notes that the peer has reset the stream. Bytes that were not pulled
-// do not count against the connection's window any more, because the peer may open
-// another stream now. mu is held.
+// resetByPeer records that the peer has reset the stream. Bytes that were not pulled do
+// not count against the connection's window any more, because the peer may open another
+// stream now. mu is held.
 func (st *stream) resetByPeer() {
 	st.l.returnConnWindow(st.unpulled())
 	st.reset = closedByPeer
@@ -180,7 +179,7 @@ func (st *stream) remove() {
 	}
 	l.closed.add(st.id, cmp.Or(st.reset, closedBoth))
 	st.unblock()
-	if st.reset != closedByPeer { // else resetByPeer has done so
+	if st.reset != closedByPeer { // otherwise resetByPeer has done so
 		l.returnConnWindow(st.unpulled())
 	}
 	for i, b := range st.pieces {
@@ -210,9 +209,8 @@ func (st *stream) sweep(now int64) {
 	st.fail(errWindow)
 }
 
-// minProgress is how many bytes of a body must be sent within the write timeout,
-// so that a peer that opens its window by single bytes cannot hold a stream for
-// ever.
+// minProgress is how many bytes of a body must be sent within the write timeout, so that
+// a peer that opens its window by single bytes cannot hold a stream forever.
 const minProgress = 4 << 10
 
 // send queues p as DATA frames, and waits while the windows or the queue are
@@ -252,7 +250,7 @@ func (st *stream) sendQuota() int {
 	return int(max(0, min(maxFrame, st.sendWindow, st.connQuota())))
 }
 
-// sendable returns why nothing can be sent. mu is held.
+// sendable returns an error if nothing more can be sent. mu is held.
 func (st *stream) sendable() error {
 	switch {
 	case st.err != nil:
@@ -278,7 +276,7 @@ func (st *stream) wait(idle time.Duration, sent int) int {
 	}
 	switch {
 	case st.sendWindow <= 0 && len(l.out) < outLimit:
-		st.unblock() // only its own window keeps it
+		st.unblock() // it waits only for its own window
 	case !st.blocked:
 		st.blocked = true
 		l.blocked = append(l.blocked, st)
@@ -312,7 +310,7 @@ func (st *stream) queue(p []byte, end bool) {
 	st.sendWindow -= int64(len(p))
 	l.sendWindow -= int64(len(p))
 	l.bodySent += int64(len(p))
-	if st.readUntil != 0 && st.pullIdle > 0 { // a peer that reads may take its time to send
+	if st.readUntil != 0 && st.pullIdle > 0 { // a peer that keeps reading may pause its sending
 		st.readUntil = codec.Sooner(l.eng.After(st.pullIdle), st.pullUntil)
 	}
 	l.budget.sent(len(p))
@@ -330,7 +328,7 @@ func (st *stream) queueHeader(encoded []byte, end bool) {
 	}
 }
 
-// endSent notes that everything was sent. mu is held.
+// endSent records that everything was sent. mu is held.
 func (st *stream) endSent() {
 	st.ended = true
 	if st.peerEnded {

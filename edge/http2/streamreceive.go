@@ -9,7 +9,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// store takes what was received. mu is held.
+// store buffers received data. mu is held.
 func (st *stream) store(data []byte) {
 	if len(data) == 0 {
 		return
@@ -44,8 +44,7 @@ func (st *stream) waits() bool {
 	return !st.ready(0)
 }
 
-// ready reports whether more than had bytes wait to be pulled, or no more are to come.
-// mu is held.
+// ready reports whether more than had bytes are buffered, or no more will arrive. mu is held.
 func (st *stream) ready(had int64) bool {
 	return st.err != nil || st.stopped || st.peerEnded || st.hasPiece() && (had == 0 || st.unpulled() > had)
 }
@@ -55,8 +54,7 @@ func (st *stream) hasPiece() bool {
 	return len(st.pieces) > 1 || (len(st.pieces) == 1 && st.pieces[0].R < st.pieces[0].W)
 }
 
-// pull returns the next piece of what was received, io.EOF at its end. idle
-// and deadline bound the wait for it.
+// pull returns the next received piece, or io.EOF. idle and deadline limit the wait.
 func (st *stream) pull(idle time.Duration, deadline int64) ([]byte, error) {
 	l := st.l
 	l.mu.Lock()
@@ -85,8 +83,8 @@ func (st *stream) pull(idle time.Duration, deadline int64) ([]byte, error) {
 	return piece, nil
 }
 
-// await waits until the stream is ready, and reports whether it is still not after idle
-// or at the deadline. mu is held, but not while it waits.
+// await waits until the stream is ready, and reports whether idle or deadline expired
+// first. mu is held, but not while it waits.
 func (st *stream) await(had int64, idle time.Duration, deadline int64) (late bool) {
 	l := st.l
 	for !st.ready(had) && !st.readTimedOut {
@@ -103,8 +101,8 @@ func (st *stream) await(had int64, idle time.Duration, deadline int64) (late boo
 	return late
 }
 
-// receive waits for more than the had bytes that wait to be pulled, for idle at most. It
-// returns how many there are now, and io.EOF once the body has ended.
+// receive waits up to idle until more than had bytes are buffered. It returns their
+// number, or io.EOF once the body has ended.
 func (st *stream) receive(had int64, idle time.Duration) (has int64, err error) {
 	st.l.mu.Lock()
 	defer st.l.unlock()
@@ -140,7 +138,7 @@ func (st *stream) freeFirst() {
 // mu is held.
 func (st *stream) returnWindow(n int64) {
 	l := st.l
-	if st.reset != closedByPeer { // else resetByPeer has done so
+	if st.reset != closedByPeer { // otherwise resetByPeer has done so
 		l.returnConnWindow(n)
 	}
 	if st.peerEnded || st.err != nil {

@@ -25,14 +25,14 @@ type Transport struct {
 	// Some servers, Go's among them, then end the whole connection.
 	trailers *Transport
 
-	responded *atomic.Int64 // the engine's time of the last response, 0 before the first
+	responded *atomic.Int64 // engine time of the last response, 0 before the first
 
-	ctx    context.Context // ends with Close: nobody needs new connections then
+	ctx    context.Context // cancelled by Close, which aborts dials
 	cancel context.CancelFunc
 	dials  sync.WaitGroup
 
 	mu              sync.Mutex
-	conns           []*upstreamConn   // mu; those that take exchanges
+	conns           []*upstreamConn   // mu; connections that accept exchanges
 	queue           []*queuedExchange // mu; exchanges that wait for a slot, in order
 	connecting      int               // mu; connections being opened
 	sockets         int               // mu; all connections, including those being opened and those that take no more exchanges
@@ -44,8 +44,7 @@ type Transport struct {
 
 var _ exchange.Transport = (*Transport)(nil)
 
-// NewTransport returns a transport to one endpoint. Close must be called to
-// let go of it.
+// NewTransport returns a transport to one endpoint. The caller must close it.
 func NewTransport(options codec.TransportOptions) (*Transport, error) {
 	if err := options.Complete(90*time.Second, 32<<10, math.MaxInt); err != nil {
 		return nil, err
@@ -108,7 +107,7 @@ func (t *Transport) close() {
 	}
 }
 
-// Stats returns the current numbers.
+// Stats returns the current statistics.
 func (t *Transport) Stats() codec.TransportStats {
 	var stats codec.TransportStats
 	t.count(&stats)

@@ -389,7 +389,7 @@ func TestCancellation(t *testing.T) {
 			if e := origin.await(http2.FrameRSTStream); e.code != http2.ErrCodeCancel || e.stream != 1 {
 				t.Errorf("got %+v", e)
 			}
-			// The connection goes on.
+			// The connection continues.
 			origin.await(http2.FrameHeaders)
 			origin.headers(3, true, ":status", "200")
 			origin.await(http2.FrameGoAway)

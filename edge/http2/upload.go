@@ -12,8 +12,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// upload sends a request's body while the response is awaited, and perhaps
-// already passed on. There is a new one for each exchange.
+// upload sends the request body of one exchange while the response is awaited or forwarded.
 type upload struct {
 	request *upstreamRequest
 	// claimed is set by whichever comes first: the worker, which then pulls the
@@ -21,8 +20,8 @@ type upload struct {
 	claimed     atomic.Bool
 	pulled      bool // a piece of the body, or its end, was pulled; valid once done is closed
 	active      bool // the connection's mu
-	whole       bool // call.kept is the whole body; valid once done is closed
-	replayable  bool // call.kept is all that was pulled; valid once done is closed
+	whole       bool // request.replay is the whole body; valid once done is closed
+	replayable  bool // request.replay is all that was pulled; valid once done is closed
 	wholeBody   exchange.BytesBody
 	partialBody replayBody
 	// answered: the response has begun, so the request is not sent again.
@@ -38,7 +37,7 @@ func (u *upload) start() {
 	u.request.l.eng.Go(u)
 }
 
-// run implements [codec.Job].
+// Run implements [codec.Job].
 func (u *upload) Run() {
 	defer close(u.done)
 	ur := u.request
@@ -131,16 +130,16 @@ func (ur *upstreamRequest) sendLast(data []byte, idle time.Duration) error {
 	return nil
 }
 
-// maxReplayBytes is how much of a body is kept until the response begins. An endpoint that
-// sends GOAWAY refuses requests on their way, as nginx does after each 1000 requests,
-// and every endpoint that is being replaced. Longer uploads have mostly been accepted
-// by the time they have sent that much.
+// maxReplayBytes is how much of a body is kept for a retry until the response begins.
+// GOAWAY refuses requests in flight. nginx sends it after every 1000 requests, and so
+// does every endpoint that shuts down. Longer uploads have usually been accepted by the
+// time they have sent that much.
 const maxReplayBytes = 128 << 10
 
-// onResponse notes that the response has begun. The connection's mu is held.
+// onResponse records that the response has begun. The connection's mu is held.
 func (u *upload) onResponse() {
 	u.answered.Store(true)
-	if !u.active { // else end does this
+	if !u.active { // otherwise end does this
 		u.request.dropReplay()
 	}
 }
@@ -153,8 +152,8 @@ func (ur *upstreamRequest) dropReplay() {
 	}
 }
 
-// putBack gives the request its body again, for another attempt. It reports
-// false if what was pulled was not kept. The upload must have ended.
+// putBack restores the request's body for a retry. It returns false if the pulled bytes
+// were not kept. The upload must have ended.
 func (u *upload) putBack() bool {
 	x := u.request.x
 	switch {
@@ -172,7 +171,7 @@ func (u *upload) putBack() bool {
 	return true
 }
 
-// replayBody is a body of which the first part was pulled already.
+// replayBody replays the bytes that were already pulled, and then continues with Body.
 type replayBody struct {
 	exchange.Body
 	kept   []byte

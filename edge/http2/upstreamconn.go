@@ -18,7 +18,7 @@ import (
 type upstreamConn struct {
 	link
 	t            *Transport
-	since        int64           // the engine's time at which it was opened
+	since        int64           // engine time at which it was opened
 	capacity     atomic.Int32    // exchanges it may carry; 0 when it takes no more
 	reserved     int             // the transport's mu; slots in use
 	retired      bool            // the transport's mu; it takes no more exchanges and ends after the last one
@@ -27,11 +27,11 @@ type upstreamConn struct {
 	failure      *exchange.Error // the transport's mu; why it has ended
 	limitApplied bool            // mu; capacity follows the endpoint's settings, or the default if they are late
 	pings        int             // mu; PINGs since the last response; see ping
-	pingAt       int64           // mu; the engine's time of the last of them
+	pingAt       int64           // mu; engine time of the last of them
 	errorGoAway  bool            // mu; the endpoint has sent GOAWAY with an error code
-	suspected    atomic.Bool     // see suspect and quiet; nothing has been received since
+	suspected    atomic.Bool     // see suspect and checkLiveness; nothing has been received since
 	congested    atomic.Bool     // uploads wait for the connection's window; see link.windowStalled
-	settingsDone chan struct{}   // closed when the endpoint's settings have come or the connection has ended
+	settingsDone chan struct{}   // closed when the endpoint's settings have arrived or the connection has ended
 	done         chan struct{}   // closed when the reader has ended
 }
 
@@ -43,7 +43,7 @@ type connState uint8
 const (
 	connUsable           connState = iota
 	connCongested                  // uploads would have to wait
-	connAwaitingSettings           // the endpoint's settings have not come: it may limit its connections
+	connAwaitingSettings           // the endpoint's settings have not arrived: it may limit its connections
 	connSuspected                  // it may be lost; see upstreamConn.suspect
 )
 
@@ -132,9 +132,8 @@ func (c *upstreamConn) onBatchEnd() {
 	}
 }
 
-// updateLimit applies the limit of the endpoint's settings once they have come. It
-// returns the limit and reports whether it has changed. It also has the queue
-// written.
+// updateLimit applies the limit of the endpoint's settings once they have arrived. It
+// returns the limit and reports whether it has changed. It also flushes the queue.
 func (c *upstreamConn) updateLimit() (slots int, changed bool) {
 	c.mu.Lock()
 	defer c.unlock()
@@ -145,9 +144,8 @@ func (c *upstreamConn) updateLimit() (slots int, changed bool) {
 	return c.applyLimit()
 }
 
-// assumeLimit applies the default limit if the endpoint's settings have not
-// come within ConnectTimeout. Exchanges that the endpoint then refuses can be
-// sent again.
+// assumeLimit applies the default limit if the endpoint's settings have not arrived
+// within ConnectTimeout. Exchanges that the endpoint then refuses can be sent again.
 func (c *upstreamConn) assumeLimit(now int64) (slots int, changed bool) {
 	c.mu.Lock()
 	defer c.unlock()
@@ -157,7 +155,7 @@ func (c *upstreamConn) assumeLimit(now int64) (slots int, changed bool) {
 	return c.applyLimit()
 }
 
-// awaitsSettings reports whether the endpoint's settings have not come.
+// awaitsSettings reports whether the endpoint's settings have not arrived.
 func (c *upstreamConn) awaitsSettings() bool {
 	select {
 	case <-c.settingsDone:
@@ -181,7 +179,7 @@ func (c *upstreamConn) applyLimit() (slots int, changed bool) {
 	return slots, int(c.capacity.Swap(int32(slots))) != slots || changed
 }
 
-var errGoneAway = errors.New("endpoint takes no more exchanges on this connection")
+var errGoneAway = errors.New("endpoint accepts no more requests on this connection")
 
 // onGoAway implements [side].
 func (c *upstreamConn) onGoAway(last uint32, code http2.ErrCode) {
@@ -206,7 +204,7 @@ func (c *upstreamConn) refuseAbove(last uint32, code http2.ErrCode) {
 	}
 }
 
-// sweep implements [codec.Sweepable].
+// Sweep implements [codec.Sweepable].
 func (c *upstreamConn) Sweep(now int64) {
 	if !c.sweepLink(now) {
 		return
@@ -225,14 +223,14 @@ func (c *upstreamConn) Sweep(now int64) {
 	}
 }
 
-// maxSilentIntervals is for how many times PingInterval an endpoint may send nothing after a PING.
-// One with a single thread does not answer while it works on a request, but its system
-// still receives what is sent.
+// maxSilentIntervals is how many PingIntervals an endpoint may stay silent after a PING.
+// A single-threaded endpoint does not answer during a request, but its kernel still
+// acknowledges data.
 const maxSilentIntervals = 4
 
 // checkLiveness reports whether the connection has had no stream for IdleTimeout, and
-// whether it is lost. After a PING that is not answered within PingTimeout, new
-// exchanges use other connections. It also has the queue written.
+// whether it is lost. After a PING that is not answered within PingTimeout, new exchanges
+// use other connections. It also flushes the queue.
 func (c *upstreamConn) checkLiveness(now int64) (idle, lost bool) {
 	o := &c.t.options
 	c.mu.Lock()
@@ -266,8 +264,7 @@ const (
 	pingSpacing = 5*time.Minute + 10*time.Second
 )
 
-// ping sends a PING unless one is not answered yet. It reports false if there may be
-// none now. mu is held.
+// ping sends a PING unless one is outstanding. It returns false if maxPings forbids it. mu is held.
 func (c *upstreamConn) ping() bool {
 	now := c.eng.Now()
 	switch {
@@ -282,11 +279,10 @@ func (c *upstreamConn) ping() bool {
 	return true
 }
 
-// suspect is called when an exchange has timed out or was cancelled, whose request
-// was sent at the engine's time sent. If nothing at all has been received since, the
-// connection may be lost without a sign: a firewall may have forgotten it. A PING
-// finds out, and new exchanges use other connections until something is received. mu
-// is held.
+// suspect is called when a request that was sent at engine time sent has timed out or was
+// cancelled. If nothing at all has been received since, the connection may have been
+// dropped silently, for example by a firewall. A PING finds out, and new exchanges use
+// other connections until something is received. mu is held.
 func (c *upstreamConn) suspect(sent int64) {
 	now, heard := c.eng.Now(), c.lastRead.Load()
 	if c.gotSettings && heard >= sent || now-sent <= int64(codec.SweepInterval) {

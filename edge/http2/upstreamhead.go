@@ -19,7 +19,7 @@ type interim struct {
 	size   int
 }
 
-// parseHead takes a response's header section. mu is held.
+// parseHead validates and stores a response's header section. mu is held.
 func (ur *upstreamRequest) parseHead(b *headerBlock, end bool) codec.Reason {
 	switch {
 	case b.malformed != codec.ReasonNone:
@@ -55,8 +55,7 @@ func (ur *upstreamRequest) parseHead(b *headerBlock, end bool) codec.Reason {
 	case end && b.Length > 0:
 		return codec.ReasonContentLength
 	case b.Trailer != "":
-		// HTTP/1 sends trailers only behind a body whose length it does not
-		// say.
+		// HTTP/1 can send trailers only without Content-Length.
 		ur.left, ur.announced = b.Length, -1
 	default:
 		ur.left = b.Length
@@ -70,7 +69,7 @@ func (ur *upstreamRequest) parseHead(b *headerBlock, end bool) codec.Reason {
 	return codec.ReasonNone
 }
 
-// parseTrailer takes the header section that ends a message. mu is held.
+// parseTrailer validates and stores the header section that ends a message. mu is held.
 func (st *stream) parseTrailer(b *headerBlock, end bool) codec.Reason {
 	switch {
 	case !end || b.seen != 0 || b.malformed != codec.ReasonNone || b.overLimit != codec.ReasonNone:

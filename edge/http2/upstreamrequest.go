@@ -11,20 +11,20 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// call is one exchange on a stream to the endpoint, and the response's body.
+// upstreamRequest is one request on an upstream stream, and its response body.
 type upstreamRequest struct {
 	stream
 	attempt
 	upload upload
 
 	// The fields below are memory that the next exchange reuses.
-	encoded []byte // scratch of header sections
+	encoded []byte // scratch space for header sections
 	replay  []byte // the request body that an upload has sent; see maxReplayBytes
 	header  exchange.Fields
 }
 
-// attempt is a call's state for one exchange, except for its stream. It is
-// replaced as a whole, so that nothing of one exchange reaches the next.
+// attempt is a request's state for one exchange, except for its stream. It is replaced as
+// a whole, so that nothing of one exchange reaches the next.
 type attempt struct {
 	t      *Transport
 	conn   *upstreamConn
@@ -32,7 +32,7 @@ type attempt struct {
 	method string
 
 	headAt   int64 // link.queued before the request was queued
-	sentAt   int64 // the engine's time at which it was queued
+	sentAt   int64 // engine time at which it was queued
 	opened   bool  // the request was queued
 	finished bool
 	held     bool // the body waits until the endpoint asks for it; see codec.TransportOptions.HoldBodies
@@ -40,13 +40,13 @@ type attempt struct {
 
 	// The connection's mu guards these: the reader sets them.
 	refused       bool // the endpoint's GOAWAY says that it has not processed the request
-	continued     bool // 100 (Continue) has come
+	continued     bool // 100 (Continue) has arrived
 	status        int
 	announced     int64
-	interims      []interim // those that the client has not been sent yet
+	interims      []interim // not yet forwarded to the client
 	interimSize   int       // their bytes
 	interimBudget codec.InterimBudget
-	headUntil     int64 // the engine's time at which the response must have begun
+	headUntil     int64 // engine time at which the response must have begun
 }
 
 var (
@@ -54,8 +54,8 @@ var (
 	_ exchange.Releaser    = (*upstreamRequest)(nil)
 )
 
-// newRequest returns a call for x on c, where x has a slot. The slot is released
-// when the call finishes, the call itself when x is over.
+// newRequest returns a pooled upstreamRequest for x, which has a slot on c. finish frees
+// the slot, and x.Release the request.
 func (t *Transport) newRequest(c *upstreamConn, x *exchange.Exchange) *upstreamRequest {
 	ur, _ := t.eng.HTTP2Requests.Get().(*upstreamRequest)
 	if ur == nil {
@@ -241,8 +241,8 @@ func (ur *upstreamRequest) endedEmpty() (ended, trailers bool) {
 	return ur.peerEnded && !ur.hasPiece(), ur.trailer.Len() > 0
 }
 
-// classify converts an error of the stream into one of the exchange. It ends the
-// upload before it checks whether the body was pulled.
+// classify converts an error of the stream to an exchange error. It ends the upload
+// before it checks whether the body was pulled.
 func (ur *upstreamRequest) classify(phase exchange.Phase, err error) *exchange.Error {
 	if failure, ok := errors.AsType[*exchange.Error](err); ok {
 		return failure // the request's body failed
@@ -314,7 +314,7 @@ func (ur *upstreamRequest) finish() {
 	}
 	ur.finished = true
 	ur.upload.abandon()
-	_ = ur.x.Await(nil) // it fails for a non-nil argument only
+	_ = ur.x.Await(nil) // Await(nil) cannot fail
 	ur.closeStream()
 	ur.t.release(ur.conn)
 }
@@ -331,8 +331,7 @@ func (ur *upstreamRequest) closeStream() {
 	l.flush()
 }
 
-// Release implements [exchange.Releaser]: nobody looks at the response any
-// more.
+// Release implements [exchange.Releaser].
 func (ur *upstreamRequest) Release() {
 	ur.finish()
 	eng := ur.t.eng

@@ -13,7 +13,7 @@ import (
 
 var errNoConnect = errors.New("endpoint does not enable extended CONNECT")
 
-// awaitConnectSetting waits for the endpoint's settings, which say whether it knows
+// awaitConnectSetting waits for the endpoint's settings, which say whether it supports
 // extended CONNECT: RFC 8441, section 3.
 func (ur *upstreamRequest) awaitConnectSetting() *exchange.Error {
 	ur.conn.flushPreface()
@@ -31,7 +31,7 @@ func (ur *upstreamRequest) awaitConnectSetting() *exchange.Error {
 		case <-ur.conn.settingsDone:
 			settled = true
 		case <-timer.C:
-			return ur.classify(exchange.PhaseSend, fmt.Errorf("settings: %w", exchange.ErrTimeout))
+			return ur.classify(exchange.PhaseSend, fmt.Errorf("wait for the endpoint's settings: %w", exchange.ErrTimeout))
 		case <-ur.readable: // perhaps the exchange was cancelled
 			if err, _ := ur.connectEnabled(); err != nil {
 				settled = true
@@ -56,7 +56,7 @@ func (ur *upstreamRequest) connectEnabled() (err error, enabled bool) {
 	return cmp.Or(ur.err, l.err), l.peer.connect
 }
 
-// switchProtocol makes a tunnel of the stream.
+// switchProtocol turns the stream into a tunnel.
 func (ur *upstreamRequest) switchProtocol() {
 	req, resp := &ur.x.Request, &ur.x.Response
 	resp.Status, resp.ContentLength, resp.Upgrade = 101, -1, req.Upgrade
@@ -67,7 +67,7 @@ func (ur *upstreamRequest) switchProtocol() {
 	resp.Tunnel = &upstreamTunnel{request: ur}
 }
 
-// upstreamTunnel is the endpoint's side of a switched stream.
+// upstreamTunnel is the endpoint's side of an upgraded stream.
 type upstreamTunnel struct {
 	request *upstreamRequest
 	rest    []byte // of the piece that was pulled last
@@ -99,8 +99,7 @@ func (t *upstreamTunnel) CloseWrite() error {
 	return t.request.send(nil, true, true, t.request.writeTimeout())
 }
 
-// Close implements [exchange.Tunnel]. It may be called while others read and
-// write, which ends them.
+// Close implements [exchange.Tunnel]. It ends concurrent reads and writes.
 func (t *upstreamTunnel) Close() error {
 	l := t.request.l
 	l.mu.Lock()

@@ -8,9 +8,8 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// WebSocket over HTTP/2 has no key and no accept (RFC 8441, section 5). Where
-// one side of the gateway speaks HTTP/1, which wants both, they are made or
-// taken away here.
+// WebSocket over HTTP/2 has neither a key nor an accept field (RFC 8441, section 5).
+// HTTP/1 requires both, so this codec adds and removes them.
 const (
 	websocket       = "websocket"
 	webSocketKey    = "Sec-WebSocket-Key"
@@ -18,7 +17,7 @@ const (
 	webSocketGUID   = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" // RFC 6455, section 1.3
 )
 
-// addWebSocketKey gives a request the key that an HTTP/1 endpoint wants.
+// addWebSocketKey gives a request the key that an HTTP/1 endpoint requires.
 func addWebSocketKey(fields *exchange.Fields) {
 	var nonce [16]byte
 	_, _ = rand.Read(nonce[:]) // it never fails: crypto/rand
@@ -26,7 +25,7 @@ func addWebSocketKey(fields *exchange.Fields) {
 	fields.Add(webSocketKey, base64.StdEncoding.EncodeToString(nonce[:]))
 }
 
-// webSocketAcceptFor is the accept that belongs to a key.
+// webSocketAcceptFor returns the Sec-WebSocket-Accept value for a key.
 func webSocketAcceptFor(key string) string {
 	sum := sha1.Sum([]byte(key + webSocketGUID))
 	return base64.StdEncoding.EncodeToString(sum[:])

@@ -6,23 +6,22 @@ import (
 	"github.com/grayfed/grayfed/edge/codec"
 )
 
-// windowShare is how the streams to an endpoint share the flow-control window of their
-// connection.
+// windowShare is how the streams to an endpoint share the flow-control window of their connection.
 //
-// An endpoint that stops reading one request keeps the part of the window which
-// that request has used. If one request could use all of it, the requests of all
-// other clients on the connection would have to wait, too. The last part, the
-// reserve, is therefore for streams of which the endpoint has little unread.
+// An endpoint that stops reading one request keeps the part of the window which that
+// request has used. If one request could use all of it, the requests of all other clients
+// on the connection would have to wait, too. The last part, the reserve, is therefore for
+// streams with few unread bytes at the endpoint.
 //
 // Endpoints open the window in small steps, as Go's server does, or when half of it was
 // read. One might wait until all of it is used, and thus for the reserve. If an endpoint
 // has never opened the window in a small step, the reserve ends after a while in which
-// the window stays shut. Small windows have no reserve before such a step.
+// the window stays closed. Small windows have no reserve before such a step.
 type windowShare struct {
 	widest       int64 // the largest window that the endpoint has given the connection, in bytes
 	opened       bool  // the endpoint has opened the window since the last tick
 	smallSteps   bool  // it has opened the window in a small step
-	stalledTicks int   // ticks in a row in which an upload waited and the window stayed shut, up to maxStalledTicks
+	stalledTicks int   // consecutive ticks in which an upload waited and the window stayed closed, up to maxStalledTicks
 }
 
 const (
@@ -35,7 +34,7 @@ const (
 	// unreported is how many bytes an endpoint may have read without opening the window
 	// again: Go's server opens it by 4 KiB at least.
 	unreported = 4 << 10
-	// maxStalledTicks is after how many ticks the reserve ends.
+	// maxStalledTicks is the number of stalled ticks after which the reserve ends.
 	maxStalledTicks = int(time.Second / codec.SweepInterval)
 )
 
@@ -54,8 +53,7 @@ func (st *stream) connQuota() int64 {
 	return max(l.sendWindow-s.reserveSize(), (l.sendWindow-unread)/2)
 }
 
-// windowOpened notes that the peer has just opened the connection's window by n
-// bytes. mu is held.
+// windowOpened records that the peer has just opened the connection's window by n bytes. mu is held.
 func (l *link) windowOpened(n int64) {
 	s := &l.share
 	s.opened = true

@@ -16,8 +16,8 @@ import (
 const (
 	// protocolHTTP2 is HTTP/2's name in ALPN (RFC 9113, section 3.2).
 	protocolHTTP2 = "h2"
-	// preface is what a client begins HTTP/2 with (RFC 9113, section 3.4). No
-	// request of HTTP/1 begins like that: its method is reserved.
+	// preface starts every HTTP/2 connection (RFC 9113, section 3.4). Its method is reserved,
+	// so no HTTP/1 request starts with it.
 	preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 )
 
@@ -26,8 +26,8 @@ func (l *Listener) skipsHandshake() bool {
 	return l.opts.TLS == nil && l.opts.HTTP2 == nil && len(l.opts.ProxyFrom) == 0
 }
 
-// handshake does what comes before the codec. It returns the connection to serve
-// and its codec, nil when the connection is not to be served.
+// handshake reads the PROXY header, performs the TLS handshake and detects the protocol.
+// It returns the connection to serve and its codec, or nil after a failure.
 func (l *Listener) handshake(conn *net.TCPConn, info *exchange.Conn) (net.Conn, Codec) {
 	l.beginHandshake(conn)
 	defer l.endHandshake(conn)
@@ -44,7 +44,7 @@ func (l *Listener) handshake(conn *net.TCPConn, info *exchange.Conn) (net.Conn, 
 		if err := secure.Handshake(); err != nil {
 			l.countFailure(stageTLS, err)
 			if first, ok := errors.AsType[tls.RecordHeaderError](err); ok && beginsHTTP1(first.RecordHeader) {
-				_, _ = io.WriteString(conn, httpsRequired) // who does not read it sees the end
+				_, _ = io.WriteString(conn, httpsRequired) // the connection is closed either way
 			}
 			return nil, nil
 		}
@@ -75,7 +75,7 @@ func beginsHTTP1(first [5]byte) bool {
 	return slices.Contains([]string{"GET /", "HEAD ", "POST ", "PUT /", "PATCH", "DELET", "OPTIO"}, string(first[:]))
 }
 
-// beginHandshake sets how long a connection may take until a codec has it.
+// beginHandshake tracks a connection and sets the deadline of its handshake.
 func (l *Listener) beginHandshake(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +84,7 @@ func (l *Listener) beginHandshake(conn net.Conn) {
 	if l.closed {
 		within = min(within, closingHandshakeTimeout)
 	}
-	_ = conn.SetDeadline(time.Now().Add(within)) // if it is closed already, reading says so
+	_ = conn.SetDeadline(time.Now().Add(within)) // on a closed connection, the next read fails
 }
 
 func (l *Listener) endHandshake(conn net.Conn) {
@@ -94,17 +94,16 @@ func (l *Listener) endHandshake(conn net.Conn) {
 	_ = conn.SetDeadline(time.Time{}) // as above
 }
 
-// beginsHTTP2 reports whether the client speaks HTTP/2, and reads nothing. A
-// client that says nothing, or has said too little, is waited for.
+// beginsHTTP2 reports whether the client sends the HTTP/2 preface. It waits for enough
+// bytes to decide, and leaves them unread.
 func beginsHTTP2(conn *net.TCPConn) (bool, error) {
 	var seen [len(preface)]byte
 	n, err := peek(conn, seen[:], func(seen []byte) bool { return string(seen) != preface[:len(seen)] })
 	return string(seen[:n]) == preface, err
 }
 
-// peek waits until p is full or what has arrived is enough. It leaves
-// everything unread: whoever serves the connection finds it as it came, and
-// may use the socket itself.
+// peek waits until p is full or enough returns true. The bytes stay in the socket, so the
+// codec can read from it directly.
 func peek(conn *net.TCPConn, p []byte, enough func(seen []byte) bool) (n int, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {

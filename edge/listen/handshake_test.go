@@ -216,7 +216,7 @@ func TestFailedHandshakesAreCounted(t *testing.T) {
 func pairFiles(p certs.Pair) (certFile, keyFile string) { return p.CertFile, p.KeyFile }
 
 // TestCloseCutsBeginnings: nobody waits for a client that has not said
-// anything, and those that are served go on.
+// anything, and those that are served continue.
 func TestCloseCutsBeginnings(t *testing.T) {
 	a := newAuthority(t)
 	for _, secure := range []bool{false, true} {

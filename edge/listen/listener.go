@@ -1,8 +1,7 @@
-// Package listen accepts client connections: it bounds how many there are,
-// survives running out of file descriptors, and hands each connection to a
-// codec on a goroutine of its own. Between accepting and handing over it reads
-// a PROXY protocol header, shakes hands over TLS and finds out which protocol
-// the client speaks, all of it within one timeout.
+// Package listen accepts client connections and passes each to a codec on its own
+// goroutine. It limits their number and survives running out of file descriptors. The
+// PROXY header, the TLS handshake and protocol detection come first, and share one
+// timeout.
 package listen
 
 import (
@@ -27,52 +26,46 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// Codec speaks a protocol on a connection until the connection ends, and closes
-// it.
+// Codec serves a connection until it ends, and closes it.
 type Codec interface {
 	ServeConn(conn net.Conn, info exchange.Conn)
 }
 
-// Gate decides which connections are served, by more than their number. Its methods must
-// be safe for concurrent use.
+// Gate admits or rejects connections. Its methods must be safe for concurrent use.
 type Gate interface {
 	// Enter reports whether a new connection is served. It may close others.
 	Enter(conn net.Conn, info exchange.Conn) bool
-	// Leave follows when a connection that has entered has ended.
+	// Leave is called when an admitted connection has ended.
 	Leave(id uint64)
 }
 
 // Options configure a [Listener].
 type Options struct {
-	// Name tells this listener from others, in metrics and logs.
+	// Name identifies the listener in metrics and logs.
 	Name string
 	// Address is "host:port"; port 0 lets the system choose.
 	Address string
-	// MaxConnections bounds open connections, from 1. At the bound new ones
-	// are accepted and closed at once and counted, so that a client learns it
-	// in a round trip instead of waiting in the backlog (as Envoy does with
-	// its listener connection limit).
+	// MaxConnections limits the open connections, and is at least 1. As in Envoy, further
+	// ones are accepted, counted and closed, so that their clients do not wait in the
+	// backlog.
 	MaxConnections int
-	// Gate is asked about each connection within MaxConnections; nil: all are served.
+	// Gate decides on each connection within MaxConnections. If nil, all are served.
 	Gate Gate
-	// HTTP1 takes the connections that speak HTTP/1. Required.
+	// HTTP1 serves HTTP/1 connections. Required.
 	HTTP1 Codec
-	// HTTP2 takes those that speak HTTP/2, agreed on by ALPN or, on cleartext,
-	// known by the preface that they begin with, which the codec reads; nil:
-	// HTTP/2 is not spoken and nothing looks for it.
+	// HTTP2 serves connections that negotiate h2 by ALPN or, on cleartext, start with the
+	// preface, which is left unread. If nil, HTTP/2 is disabled.
 	HTTP2 Codec
-	// TLS has the certificates and the protocols to agree on; nil: cleartext.
+	// TLS holds the certificates and the ALPN protocols. It is nil for cleartext.
 	TLS *tls.Config
-	// ProxyFrom are the peers that begin each connection with a PROXY protocol
-	// header (version 1 or 2, by the specification of HAProxy); others are
-	// refused, because anybody could say anything in it. Empty: no header is
-	// read.
+	// ProxyFrom lists the peers that start each connection with a PROXY protocol header
+	// (version 1 or 2). Other peers are rejected, because they could forge it. If empty, no
+	// header is read.
 	ProxyFrom []netip.Prefix
-	// HeadTimeout bounds, as a whole, what comes before the codec: PROXY
-	// header, TLS handshake, and the wait for the bytes that tell the protocol.
-	// 0 means 10 s.
+	// HeadTimeout limits the total time for the PROXY header, the TLS handshake and protocol
+	// detection. Defaults to 10 s.
 	HeadTimeout time.Duration
-	// Registerer takes the metrics; nil: none.
+	// Registerer receives the metrics. Optional.
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
 	// OnPanic gets the panics of connections, which are closed.
@@ -98,7 +91,7 @@ type Listener struct {
 	socket   *net.TCPListener
 	failures *prometheus.CounterVec
 
-	ids      uint64 // of Run
+	ids      uint64 // the last connection ID; only Run uses it
 	open     atomic.Int64
 	accepted atomic.Uint64
 	rejected atomic.Uint64
@@ -110,10 +103,10 @@ type Listener struct {
 	handshaking map[net.Conn]struct{} // mu; the connections that no codec has yet
 }
 
-// Stats counts since the start, and what is open now.
+// Stats is a snapshot of a listener's counters.
 type Stats struct {
 	Open     int64  // connections being served
-	Accepted uint64 // taken on, whatever became of them
+	Accepted uint64 // including those whose handshake failed
 	Rejected uint64 // closed because a limit was reached
 	Failed   uint64 // accept calls that failed
 }
@@ -131,7 +124,7 @@ func Open(ctx context.Context, opts Options) (*Listener, error) {
 		}
 	}
 	config := net.ListenConfig{KeepAlive: 30 * time.Second} // frees the connections of clients that have vanished
-	config.SetMultipathTCP(false)                           // Go's default, which has no filters: see Close
+	config.SetMultipathTCP(false)                           // MPTCP, Go's default, does not support the filter that Close attaches
 	opened, err := config.Listen(ctx, "tcp", opts.Address)
 	if err != nil {
 		return nil, fmt.Errorf("open data listener: %w", err)
@@ -140,7 +133,7 @@ func Open(ctx context.Context, opts Options) (*Listener, error) {
 	return l, nil
 }
 
-// Address is where it listens, with the port that the system chose.
+// Address returns the bound address, with the port that the system chose.
 func (l *Listener) Address() net.Addr { return l.socket.Addr() }
 
 // Stats returns the counters.
@@ -149,20 +142,18 @@ func (l *Listener) Stats() Stats {
 }
 
 const (
-	// closingConnectGrace is how long connections that have begun may take to be complete
-	// when the listener closes: a round trip to a load balancer, many times over.
+	// closingConnectGrace is how long Close waits for TCP handshakes in progress. It allows
+	// many round trips to a load balancer.
 	closingConnectGrace = 100 * time.Millisecond
-	// closingAcceptTimeout bounds how long Run may take to accept them, if it runs.
+	// closingAcceptTimeout is how long Close waits for Run to empty the backlog.
 	closingAcceptTimeout = time.Second
-	// closingHandshakeTimeout is how long clients may take then for what comes before the first
-	// request.
+	// closingHandshakeTimeout limits the handshakes that remain after Close.
 	closingHandshakeTimeout = 3 * time.Second
 )
 
-// Close stops accepting. Closing a socket resets the connections in its backlog, and the
-// requests that their clients have sent are lost. So new attempts to connect are ignored
-// first, and Run accepts those that the system has let in. Connections that were accepted
-// go on.
+// Close stops accepting, and leaves accepted connections open. Closing a socket resets
+// the connections in its backlog and loses their requests. Close therefore first ignores
+// new attempts to connect, and lets Run empty the backlog.
 func (l *Listener) Close() error {
 	l.mu.Lock()
 	closed := l.closed
@@ -171,7 +162,7 @@ func (l *Listener) Close() error {
 	if closed {
 		return nil
 	}
-	if socket.IgnoreNew(l.socket) == nil { // else it is closed as it is
+	if socket.IgnoreNew(l.socket) == nil { // without the filter, it closes at once
 		time.Sleep(closingConnectGrace)
 		for end := time.Now().Add(closingAcceptTimeout); socket.Backlog(l.socket) > 0 && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
@@ -181,7 +172,7 @@ func (l *Listener) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for conn := range l.handshaking {
-		_ = conn.SetDeadline(time.Now().Add(closingHandshakeTimeout)) // it fails on a closed connection only
+		_ = conn.SetDeadline(time.Now().Add(closingHandshakeTimeout)) // fails only on a closed connection
 	}
 	if err != nil {
 		return fmt.Errorf("close data listener: %w", err)
@@ -189,8 +180,8 @@ func (l *Listener) Close() error {
 	return nil
 }
 
-// Run accepts until Close and returns when every connection has ended: the
-// codec's drain ends them. An error is one that accepting cannot recover from.
+// Run accepts connections until Close or an unrecoverable error. It returns once all
+// connections have ended, which requires draining the codecs.
 func (l *Listener) Run() error {
 	defer l.serving.Wait()
 	var delay backoff
@@ -206,7 +197,7 @@ func (l *Listener) Run() error {
 			l.failed.Add(1)
 			wait := delay.next()
 			l.opts.Log.Warn("cannot accept connections, retrying", "error", err, "backoff", wait)
-			time.Sleep(wait) // the descriptors that are missing come back as connections end
+			time.Sleep(wait) // file descriptors are freed as connections end
 		default:
 			return fmt.Errorf("accept connections on %s: %w", l.socket.Addr(), err)
 		}
@@ -219,7 +210,7 @@ func (l *Listener) serve(conn *net.TCPConn) {
 	if l.open.Add(1) > int64(l.opts.MaxConnections) || l.opts.Gate != nil && !l.opts.Gate.Enter(conn, info) {
 		l.open.Add(-1)
 		l.rejected.Add(1)
-		_ = conn.Close() // nobody is there to be told
+		_ = conn.Close()
 		return
 	}
 	l.accepted.Add(1)
@@ -232,33 +223,33 @@ func (l *Listener) serve(conn *net.TCPConn) {
 		var codec Codec
 		l.opts.OnPanic.Do(func() { ready, codec = l.handshake(conn, &info) })
 		if codec == nil {
-			l.end(conn, info.ID) // what went wrong has been counted
+			l.end(conn, info.ID) // the failure has been counted
 			return
 		}
-		// Greeting has made this goroutine's stack large. The connection, which may
-		// be idle for long, gets a small one.
+		// The handshake has grown this goroutine's stack. The connection, which may be idle for
+		// long, gets a small one.
 		l.serving.Go(func() { l.runCodec(ready, codec, info) })
 	})
 }
 
-// runCodec has a codec serve a connection. The codecs recover from panics over
-// requests. Any other panic ends this connection alone.
+// runCodec serves a connection. Codecs recover from the panics of requests. Any other
+// panic ends only this connection.
 func (l *Listener) runCodec(conn net.Conn, codec Codec, info exchange.Conn) {
 	defer l.end(conn, info.ID)
 	defer l.opts.OnPanic.Recover()
 	codec.ServeConn(conn, info)
 }
 
-// end closes a connection, unless its codec has done so, and gives its place to others.
+// end closes a connection, unless its codec has done so, and frees its slot.
 func (l *Listener) end(conn net.Conn, id uint64) {
-	_ = conn.Close() // nobody is there to be told
+	_ = conn.Close()
 	l.open.Add(-1)
 	if l.opts.Gate != nil {
 		l.opts.Gate.Leave(id)
 	}
 }
 
-// addrPort is a TCP address with IPv4 in its own form.
+// addrPort converts a TCP address, and unmaps IPv4-mapped addresses.
 func addrPort(addr net.Addr) netip.AddrPort {
 	tcp, ok := addr.(*net.TCPAddr)
 	if !ok {
@@ -268,8 +259,7 @@ func addrPort(addr net.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
-// temporary reports an error that says something of this moment or of one
-// client, not of the listener.
+// temporary reports whether an accept error is transient or concerns only one client.
 func temporary(err error) bool {
 	errno, _ := errors.AsType[syscall.Errno](err)
 	return slices.Contains([]syscall.Errno{
@@ -279,7 +269,7 @@ func temporary(err error) bool {
 	}, errno)
 }
 
-// backoff grows from 5 ms to 1 s while accepting keeps failing, as net/http's.
+// backoff grows from 5 ms to 1 s while accepting keeps failing, as in net/http.
 type backoff struct{ current time.Duration }
 
 func (p *backoff) next() time.Duration {

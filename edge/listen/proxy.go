@@ -22,11 +22,9 @@ const (
 	proxySignature = "\r\n\r\n\x00\r\nQUIT\n"
 	// maxProxyText is the longest header of version 1, its line end included.
 	maxProxyText = 107
-	// proxyFixed is the length of version 2 up to where its own length counts
-	// from.
+	// proxyFixed is the length of the fixed part of a version 2 header.
 	proxyFixed = 16
-	// maxProxyBinary bounds a header of version 2: real ones, with a TLS
-	// client's names in it, stay below a tenth.
+	// maxProxyBinary limits a version 2 header. Real ones need less than a tenth, even with TLS names.
 	maxProxyBinary = 4096
 )
 
@@ -35,17 +33,15 @@ var (
 	errMalformed = errors.New("malformed PROXY header")
 )
 
-// malformed says what is wrong with a header.
+// malformed returns errMalformed with a detail.
 func malformed(what string) error { return fmt.Errorf("%w: %s", errMalformed, what) }
 
-// proxyAddresses are the addresses that a header names; the zero value, where it
-// names none, leaves those of the connection.
+// proxyAddresses are the addresses in a header, or zero if it has none.
 type proxyAddresses struct {
 	source, destination netip.AddrPort
 }
 
-// readProxy reads a PROXY header, nothing behind it, and puts the addresses
-// that it names into info.
+// readProxy reads exactly one PROXY header and copies its addresses, if any, to info.
 func (l *Listener) readProxy(conn *net.TCPConn, info *exchange.Conn) error {
 	peer := info.Remote.Addr()
 	if !slices.ContainsFunc(l.opts.ProxyFrom, func(p netip.Prefix) bool { return p.Contains(peer) }) {
@@ -75,8 +71,7 @@ func (l *Listener) readProxy(conn *net.TCPConn, info *exchange.Conn) error {
 	return nil
 }
 
-// proxyLength returns the length of the header that begins with seen, 0 while
-// more is needed to tell.
+// proxyLength returns the length of the header that starts with seen, or 0 if it needs more bytes.
 func proxyLength(seen []byte) (int, error) {
 	switch {
 	case matchesSoFar(seen, proxySignature):
@@ -101,7 +96,7 @@ func proxyLength(seen []byte) (int, error) {
 	}
 }
 
-// matchesSoFar reports whether seen is text as far as both go.
+// matchesSoFar reports whether one of seen and text is a prefix of the other.
 func matchesSoFar(seen []byte, text string) bool {
 	n := min(len(seen), len(text))
 	return string(seen[:n]) == text[:n]
@@ -125,7 +120,7 @@ func parseProxyText(header string) (proxyAddresses, error) {
 		return proxyAddresses{}, malformed("no header")
 	}
 	if rest == "UNKNOWN" || strings.HasPrefix(rest, "UNKNOWN ") {
-		return proxyAddresses{}, nil // what follows is to be ignored
+		return proxyAddresses{}, nil // the rest of the line must be ignored
 	}
 	fields := strings.Split(rest, " ")
 	if len(fields) != 5 || fields[0] != "TCP4" && fields[0] != "TCP6" {
@@ -179,11 +174,11 @@ func parseProxyBinary(header []byte) (proxyAddresses, error) {
 		size, addresses = 16, 36
 	case 0x31: // a Unix socket, which has no address here
 		addresses = 216
-	default: // unknown, or not of a stream
+	default: // unknown, or a datagram transport
 		return proxyAddresses{}, malformed("family or transport")
 	}
 	if len(rest) < addresses {
-		return proxyAddresses{}, malformed("addresses cut short")
+		return proxyAddresses{}, malformed("truncated addresses")
 	}
 	if familyAndTransport != 0x00 && !validTLVs(rest[addresses:]) {
 		return proxyAddresses{}, malformed("extensions")
@@ -192,14 +187,13 @@ func parseProxyBinary(header []byte) (proxyAddresses, error) {
 		return proxyAddresses{}, nil
 	}
 	address := func(at, port int) netip.AddrPort {
-		ip, _ := netip.AddrFromSlice(rest[at : at+size]) // size is one of an address
+		ip, _ := netip.AddrFromSlice(rest[at : at+size])
 		return netip.AddrPortFrom(ip.Unmap(), binary.BigEndian.Uint16(rest[port:]))
 	}
 	return proxyAddresses{address(0, 2*size), address(size, 2*size+2)}, nil
 }
 
-// validTLVs reports whether b is a list of type, length and value. What
-// they say is not used.
+// validTLVs reports whether b consists of complete type-length-value records.
 func validTLVs(b []byte) bool {
 	for len(b) > 0 {
 		if len(b) < 3 {

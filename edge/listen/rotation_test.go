@@ -27,7 +27,7 @@ func (ok) Serve(x *exchange.Exchange)     { x.Response.Status = 204 }
 func (ok) Done(*exchange.Exchange, error) {}
 
 // TestCertificatesChangeUnderLoad: requests on connections that stay and on
-// new ones, on resumed sessions and on fresh ones, go on while the certificate
+// new ones, on resumed sessions and on fresh ones, continue while the certificate
 // is replaced again and again. None fails, and new handshakes see the newest.
 func TestCertificatesChangeUnderLoad(t *testing.T) {
 	const changes = 20

@@ -15,40 +15,40 @@ import (
 )
 
 const (
-	// MaxUnauthenticated bounds those whose client has not shown who it is. At 2,000 TLS
-	// handshakes per second it is half a second's work.
+	// MaxUnauthenticated limits the unauthenticated connections. At 2,000 TLS handshakes per
+	// second, they are half a second's work.
 	MaxUnauthenticated = 1024
-	// maxCandidates is how many connections are looked at to find one that can make room.
+	// maxCandidates is how many connections are examined for an eviction.
 	maxCandidates = 16
-	// stallTimeout is how long a client may take for the next step of its TLS handshake when others
-	// need its place: several round trips, and a repeated packet.
+	// stallTimeout is how long a step of a TLS handshake may take before the connection can
+	// be evicted. It allows several round trips and a retransmission.
 	stallTimeout = time.Second
 )
 
-// Slots shares the connections of a listener among its clients. Those that have not shown who
-// they are, by a token or a certificate, have their own part of them. Of the others, the owner
-// with most connections makes room if there are too many.
+// Slots shares a listener's connections fairly among its clients. Connections that have
+// not authenticated with a token or a certificate have a separate quota. At the overall
+// limit, the owner with the most connections loses one.
 type Slots struct {
 	limit              int  // of connections
-	maxUnauthenticated int  // of limit
+	maxUnauthenticated int  // part of limit
 	secure             bool // the listener has TLS
 
 	mu              sync.Mutex
 	unauthenticated []pendingConn         // mu; the oldest first
-	clients         *clients.Counts       // mu; of strangers
-	authenticated   map[uint64]*ownedConn // mu; by the connection's number
-	owners          map[string]int        // mu; number of identified connections
-	evictions       uint64                // mu; connections that had to make room for others
+	clients         *clients.Counts       // mu; unauthenticated connections by client
+	authenticated   map[uint64]*ownedConn // mu; by connection ID
+	owners          map[string]int        // mu; number of authenticated connections
+	evictions       uint64                // mu
 }
 
-// pendingConn is a connection whose client has not shown who it is.
+// pendingConn is an unauthenticated connection.
 type pendingConn struct {
 	id     uint64
 	client netip.Addr
 	conn   net.Conn
 }
 
-// ownedConn is a connection whose client has shown who it is.
+// ownedConn is an authenticated connection.
 type ownedConn struct {
 	conn  net.Conn
 	owner string
@@ -57,9 +57,9 @@ type ownedConn struct {
 
 var _ Gate = (*Slots)(nil)
 
-// NewSlots is for a limit of connections. That of the listener itself should be higher: a
-// connection that had to make room counts there until its request has ended. secure says that the
-// listener has TLS.
+// NewSlots returns slots for limit connections. The listener's own limit should be
+// higher, because it counts an evicted connection until its request ends. secure means
+// that it uses TLS.
 func NewSlots(limit int, secure bool) *Slots {
 	return &Slots{
 		limit: limit, maxUnauthenticated: min(MaxUnauthenticated, limit/2), secure: secure,
@@ -67,12 +67,12 @@ func NewSlots(limit int, secure bool) *Slots {
 	}
 }
 
-// Enter implements [Gate]. At a limit, an older connection has to make room: new
-// ones are mostly those that have something to say.
+// Enter implements [Gate]. At a limit it evicts an older connection, because a new one is
+// more likely to carry a request.
 func (p *Slots) Enter(conn net.Conn, info exchange.Conn) bool {
 	old, entered := p.enter(pendingConn{info.ID, info.Remote.Addr(), conn})
 	if old != nil {
-		_ = old.Close() // its client connects again, if it is a good one
+		_ = old.Close() // a legitimate client reconnects
 	}
 	return entered
 }
@@ -100,11 +100,12 @@ func (p *Slots) enter(s pendingConn) (old net.Conn, entered bool) {
 	return old, true
 }
 
-// evictionCandidate returns the place of the connection that has to make room for a new one of client; -1:
-// there is none. It is of those who have most, and if possible one that waits for its client: on
-// cleartext, a request arrives with its connection, and behind TLS a client has patience for each
-// step. If nobody has more than client would have, it must be such a one. Otherwise none of the
-// clients would finish their handshake if too many connect at once, as after the restart of an edge.
+// evictionCandidate returns the index of the unauthenticated connection to evict for a
+// new one from client, or -1. It chooses among the clients with the most connections and
+// prefers a stalled one: without unread bytes on cleartext, idle for stallTimeout with
+// TLS. If no client has more than this one would have, only a stalled connection is
+// evicted. Otherwise no handshake would finish when many clients connect at once, as
+// after a restart.
 func (p *Slots) evictionCandidate(client netip.Addr) int {
 	among, more := p.clients.Largest(client)
 	oldest, looked := -1, 0
@@ -126,8 +127,7 @@ func (p *Slots) evictionCandidate(client netip.Addr) int {
 	return oldest
 }
 
-// ofLargestOwner returns an identified connection of the owner that has most, one without a request
-// if there are any.
+// ofLargestOwner returns a connection of the owner with the most connections, preferably an idle one.
 func (p *Slots) ofLargestOwner() (id uint64) {
 	most := slices.Max(slices.Collect(maps.Values(p.owners)))
 	looked := 0
@@ -143,9 +143,9 @@ func (p *Slots) ofLargestOwner() (id uint64) {
 	return id
 }
 
-// Authenticate notes that the client of a connection has shown who it is, and begins a request. It
-// reports whether the connection may stay open after that: there must be room for strangers, and
-// for owners with fewer connections.
+// Authenticate records that a connection starts a request of owner. It reports whether
+// the connection may stay open afterwards: slots must remain for unauthenticated
+// connections and for owners with fewer.
 func (p *Slots) Authenticate(id uint64, owner string) (keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -153,7 +153,7 @@ func (p *Slots) Authenticate(id uint64, owner string) (keep bool) {
 	if c == nil {
 		n, found := p.indexOf(id)
 		if !found {
-			return false // it had to make room
+			return false // it was evicted
 		}
 		c = &ownedConn{conn: p.unauthenticated[n].conn}
 	}
@@ -164,7 +164,7 @@ func (p *Slots) Authenticate(id uint64, owner string) (keep bool) {
 	return len(p.authenticated) <= p.limit-p.maxUnauthenticated || p.owners[owner] < slices.Max(slices.Collect(maps.Values(p.owners)))
 }
 
-// SetIdle notes that the request of a connection has ended.
+// SetIdle records that the request of a connection has ended.
 func (p *Slots) SetIdle(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,7 +173,7 @@ func (p *Slots) SetIdle(id uint64) {
 	}
 }
 
-// Reset resets a connection whose client has shown who it is.
+// Reset resets an authenticated connection.
 func (p *Slots) Reset(id uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,8 +182,8 @@ func (p *Slots) Reset(id uint64) {
 	}
 }
 
-// CloseUnless closes the connections of owners that are not valid, if they have a request. The others
-// show who they are with their next one.
+// CloseUnless closes the busy connections of owners that are no longer valid. Idle
+// connections authenticate again with their next request.
 func (p *Slots) CloseUnless(valid func(owner string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,7 +193,7 @@ func (p *Slots) CloseUnless(valid func(owner string) bool) {
 		}
 		for _, c := range p.authenticated {
 			if c.owner == owner && c.busy {
-				_ = c.conn.Close() // nobody is left to be told
+				_ = c.conn.Close()
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func (p *Slots) Leave(id uint64) {
 	p.release(id)
 }
 
-// release is called with the lock held. It does nothing if the connection had to make room.
+// release frees a connection's slot, unless it was evicted. mu is held.
 func (p *Slots) release(id uint64) {
 	if n, found := p.indexOf(id); found {
 		p.remove(n)
@@ -219,18 +219,18 @@ func (p *Slots) release(id uint64) {
 	}
 }
 
-// indexOf returns the place of a connection among the strangers.
+// indexOf returns the index of an unauthenticated connection.
 func (p *Slots) indexOf(id uint64) (n int, found bool) {
 	return slices.BinarySearchFunc(p.unauthenticated, id, func(s pendingConn, id uint64) int { return cmp.Compare(s.id, id) })
 }
 
-// remove is called with the lock held.
+// remove deletes the unauthenticated connection at index n. mu is held.
 func (p *Slots) remove(n int) {
 	p.clients.Remove(p.unauthenticated[n].client)
 	p.unauthenticated = slices.Delete(p.unauthenticated, n, n+1)
 }
 
-// Evictions returns the number of connections that had to make room for others.
+// Evictions returns the number of connections that were closed to admit others.
 func (p *Slots) Evictions() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

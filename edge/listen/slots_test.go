@@ -32,13 +32,13 @@ func TestPlacesOfManyClients(t *testing.T) {
 		}
 	}
 	if len(p.unauthenticated) != MaxUnauthenticated || p.Evictions() != id-MaxUnauthenticated {
-		t.Errorf("%d strangers, %d replaced", len(p.unauthenticated), p.Evictions())
+		t.Errorf("%d unauthenticated, %d replaced", len(p.unauthenticated), p.Evictions())
 	}
 	for n := range id {
 		p.Leave(n + 1)
 	}
 	if len(p.unauthenticated) != 0 {
-		t.Errorf("left behind: %d strangers", len(p.unauthenticated))
+		t.Errorf("left behind: %d unauthenticated", len(p.unauthenticated))
 	}
 }
 

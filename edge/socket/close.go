@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// LingerTimeout is how long a client may take to read a last response that its system has
+// LingerTimeout is how long a client may take to read a last response that its kernel has
 // received (nginx: lingering_timeout).
 const LingerTimeout = 5 * time.Second
 
@@ -29,37 +29,37 @@ func belowTLS(conn net.Conn) net.Conn {
 	return conn
 }
 
-// CloseTCP closes a connection without the closing alert of TLS. Writing that can take
-// crypto/tls 5 s if the peer does not read.
+// CloseTCP closes a connection without TLS close_notify. Writing that can take crypto/tls
+// 5 s if the peer does not read.
 func CloseTCP(conn net.Conn) {
-	_ = belowTLS(conn).Close() // nobody is left to be told
+	_ = belowTLS(conn).Close()
 }
 
 // Reset resets a TCP connection: the peer sees that what it has received may be
 // incomplete.
 func Reset(conn net.Conn) {
 	if tcp, ok := belowTLS(conn).(interface{ SetLinger(seconds int) error }); ok {
-		_ = tcp.SetLinger(0) // it fails on a closed connection only
+		_ = tcp.SetLinger(0) // fails only on a closed connection
 	}
 	CloseTCP(conn)
 }
 
-// CloseNow closes a connection without waiting. TLS sends its closing alert only if
-// the peer has received everything before it.
+// CloseNow closes a connection without waiting. TLS sends its close_notify only if the
+// peer has received everything before it.
 func CloseNow(conn net.Conn) {
 	if Unacknowledged(conn) > 0 {
 		CloseTCP(conn)
 		return
 	}
-	_ = conn.Close() // nobody is left to be told
+	_ = conn.Close()
 }
 
 // Linger ends the sending side of a connection and reads until the peer closes it.
 // Without that, a peer that still sends could lose what was written last: closing a
 // socket that has unread bytes resets the connection (RFC 9112, section 9.6).
 //
-// The peer may take as long as patience. That time starts again while its system has
-// not acknowledged everything, up to 30 s. [CloseTCP] ends the wait.
+// The peer may take up to timeout. The timeout restarts while its kernel has not
+// acknowledged everything, up to 30 s. [CloseTCP] ends the wait.
 func Linger(conn net.Conn, buf []byte, timeout time.Duration) {
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
@@ -78,7 +78,7 @@ func Linger(conn net.Conn, buf []byte, timeout time.Duration) {
 		switch {
 		case Unacknowledged(conn) > 0:
 			until = time.Now().Add(timeout)
-		case err != nil && !time.Now().Before(until): // else it was the deadline of an earlier wait
+		case err != nil && !time.Now().Before(until): // otherwise it was the deadline of an earlier wait
 			return
 		}
 		if total += n; total > lingerBytes {

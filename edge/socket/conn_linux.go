@@ -27,7 +27,7 @@ type Conn struct {
 
 var _ net.Conn = (*Conn)(nil)
 
-// Wrap returns conn as a [Conn], or conn itself when it is no TCP connection.
+// Wrap returns conn as a [Conn], or conn itself if it is not a TCP connection.
 func Wrap(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
 	raw := Raw(conn)

@@ -72,8 +72,8 @@ func LimitUnsent(conn net.Conn) {
 	})
 }
 
-// Unacknowledged returns how many written bytes the peer's system has not
-// acknowledged. It also works for TLS connections.
+// Unacknowledged returns how many written bytes the peer's kernel has not acknowledged.
+// It also works for TLS connections.
 func Unacknowledged(conn net.Conn) (n int) {
 	_ = control(conn, func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 	return n
@@ -85,9 +85,8 @@ func Unread(conn net.Conn) (n int) {
 	return n
 }
 
-// Unreachable reports whether the peer's system does not acknowledge what is sent,
-// although it was sent again. A peer that only does not read is reachable. It also works
-// for TLS connections.
+// Unreachable reports whether the peer's kernel does not acknowledge even retransmitted
+// data. A peer that merely does not read is reachable. It also works for TLS connections.
 func Unreachable(conn net.Conn) (lost bool) {
 	_ = control(conn, func(fd uintptr) {
 		// It fails on a closed connection, and on one that is not TCP.
@@ -97,8 +96,8 @@ func Unreachable(conn net.Conn) (lost bool) {
 	return lost
 }
 
-// Stalled reports whether the peer has not sent anything yet, or nothing for as long as patience
-// although all that it has sent was read, and answered if it was to be. It also works for TLS
+// Stalled reports whether the peer has never sent anything, or the connection has no
+// unread bytes and has been idle in both directions for timeout. It also works for TLS
 // connections.
 func Stalled(conn net.Conn, timeout time.Duration) (stalled bool) {
 	_ = control(conn, func(fd uintptr) {
@@ -138,20 +137,19 @@ func PeerGone(conn net.Conn) (gone bool) {
 	return gone || err != nil
 }
 
-// IgnoreNew has the system ignore attempts to connect to a listening socket, which has
-// a filter afterwards. Connections that have begun are completed. Who tries to connect
-// tries again after a second.
+// IgnoreNew attaches a filter that drops SYN packets to a listening socket. TCP
+// handshakes in progress still complete. New clients retry after a second.
 func IgnoreNew(listener syscall.Conn) error {
 	raw, err := listener.SyscallConn()
 	if err != nil {
 		return err
 	}
-	const flags, syn = 13, 0x02 // place of the flags in a TCP header, and the one of the first packet
+	const flags, syn = 13, 0x02 // offset of the flags in a TCP header, and the SYN flag
 	program := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: flags},
 		{Code: unix.BPF_JMP | unix.BPF_JSET | unix.BPF_K, K: syn, Jf: 1},
 		{Code: unix.BPF_RET | unix.BPF_K, K: 0},              // drop the packet
-		{Code: unix.BPF_RET | unix.BPF_K, K: math.MaxUint32}, // take all of it
+		{Code: unix.BPF_RET | unix.BPF_K, K: math.MaxUint32}, // accept the packet
 	}
 	var failed error
 	err = raw.Control(func(fd uintptr) {
@@ -166,7 +164,7 @@ func Backlog(listener syscall.Conn) (n int) {
 	if raw, err := listener.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-				n = int(info.Unacked) // of a listening socket
+				n = int(info.Unacked) // for a listening socket, this field is the backlog
 			}
 		})
 	}

@@ -1,5 +1,5 @@
-// Package tunnel carries the bytes of a switched connection, for example a
-// WebSocket, between a client and an endpoint.
+// Package tunnel carries the bytes of an upgraded connection, for example a WebSocket,
+// between a client and an endpoint.
 package tunnel
 
 import (
@@ -12,23 +12,20 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// lingerTimeout is how long a tunnel may go without moving a byte after one side
-// has failed. What that side sent before may still be on its way to the other.
-// nginx gives clients as long when it closes a connection (lingering_timeout).
+// lingerTimeout is the idle timeout after one side has failed, whose last bytes may still
+// be in flight. nginx's lingering_timeout has the same value.
 const lingerTimeout = 5 * time.Second
 
 // Client is the client's side of a tunnel. One goroutine reads and one writes. Waits
 // end with [exchange.ErrTimeout] or [exchange.ErrInterrupted].
 type Client interface {
-	// Read returns what the client has sent, which is valid until the next call. idle
-	// bounds the wait for it; 0: nothing does.
+	// Read returns bytes that are valid until the next call. It waits for at most idle, unless that is 0.
 	Read(idle time.Duration) ([]byte, error)
-	// Write writes p. It returns how many bytes were written. idle is how long it may
-	// go without progress; 0: for ever.
+	// Write writes p. It fails after idle without progress, unless that is 0.
 	Write(p []byte, idle time.Duration) (int, error)
-	// CloseWrite tells the client that nothing more comes.
+	// CloseWrite closes the sending direction.
 	CloseWrite(idle time.Duration) error
-	// StopReads ends Read, also if it is waiting.
+	// StopReads ends Read, even if it is waiting.
 	StopReads()
 	// Interrupt ends both directions because of err.
 	Interrupt(err error)
@@ -36,8 +33,7 @@ type Client interface {
 
 // Options configure [Carry].
 type Options struct {
-	// Idle ends a tunnel in which no byte has moved either way for that long. 0 or
-	// less: nothing does.
+	// Idle ends a tunnel without traffic in either direction. 0 or less means no limit.
 	Idle time.Duration
 	// Buffer is for the bytes that the endpoint sends.
 	Buffer []byte
@@ -55,10 +51,10 @@ func Carry(x *exchange.Exchange, client Client, options Options) *exchange.Error
 	}
 	go c.run(c.down, c.downEnded)
 	c.run(c.up, c.upEnded)
-	// The downward direction has no deadline of its own: it would outlast a client that
-	// has ended its side and an endpoint that says nothing more.
+	// down has no deadline of its own. Without this one, it would wait forever for a silent
+	// endpoint after the client has closed its side.
 	c.await(c.downEnded, c.Idle)
-	_ = c.endpoint.Close() // what failed is in c already
+	_ = c.endpoint.Close() // any failure is already recorded
 	return c.failure.Load()
 }
 
@@ -71,7 +67,7 @@ type pump struct {
 	lastActivity atomic.Int64 // the time since began at which a byte last moved
 	failure      atomic.Pointer[exchange.Error]
 	finishing    atomic.Bool // a direction waits for the other one's last bytes
-	upStopped    atomic.Bool // the downward direction has ended the upward one
+	upStopped    atomic.Bool // down has stopped up
 	// upEnded and downEnded are closed when the direction has ended.
 	upEnded, downEnded chan struct{}
 }
@@ -117,10 +113,10 @@ func (c *pump) await(ended <-chan struct{}, idle time.Duration) {
 	}
 }
 
-// recordFailure records a failure; the first one stays.
+// recordFailure keeps the first failure.
 func (c *pump) recordFailure(fault exchange.Fault, err error) {
 	if errors.Is(err, exchange.ErrInterrupted) {
-		fault = exchange.FaultGateway // the other direction's is there already, so this is a drain
+		fault = exchange.FaultGateway // if this is the first failure, a drain has caused it
 	}
 	c.failure.CompareAndSwap(nil, &exchange.Error{
 		Phase: exchange.PhaseTunnel, Fault: fault, Wrote: true, Timeout: errors.Is(err, exchange.ErrTimeout), Err: err,
@@ -130,13 +126,13 @@ func (c *pump) recordFailure(fault exchange.Fault, err error) {
 // fail ends both directions.
 func (c *pump) fail(fault exchange.Fault, err error) {
 	c.recordFailure(fault, err)
-	_ = c.endpoint.Close() // it is given up
+	_ = c.endpoint.Close()
 	c.client.Interrupt(err)
 }
 
-// mayFinish notes that one side takes no more. That side may have sent its last bytes
-// and closed. mayFinish then reports true: the caller waits until the other direction
-// has delivered these.
+// mayFinish records a failed write. The receiver may have sent its last bytes and closed.
+// mayFinish then returns true, and the caller waits until the other direction has
+// delivered them.
 func (c *pump) mayFinish(fault exchange.Fault, err error) bool {
 	if errors.Is(err, exchange.ErrTimeout) || errors.Is(err, exchange.ErrInterrupted) {
 		c.fail(fault, err) // that side has not closed
@@ -144,10 +140,10 @@ func (c *pump) mayFinish(fault exchange.Fault, err error) bool {
 	}
 	c.recordFailure(fault, err)
 	c.touch()
-	return !c.finishing.Swap(true) // else the other direction waits for this one
+	return !c.finishing.Swap(true) // otherwise the other direction waits for this one
 }
 
-// up carries what the client sends.
+// up copies from the client to the endpoint.
 func (c *pump) up() {
 	for {
 		var wait time.Duration
@@ -178,11 +174,11 @@ func (c *pump) up() {
 			}
 			return
 		}
-		c.touch() // a slow endpoint may have taken its time
+		c.touch() // the write may have been slow
 	}
 }
 
-// down carries what the endpoint sends.
+// down copies from the endpoint to the client.
 func (c *pump) down() {
 	for {
 		n, err := c.endpoint.Read(c.Buffer)
@@ -196,7 +192,7 @@ func (c *pump) down() {
 				}
 				return
 			}
-			c.touch() // a slow client may have taken its time
+			c.touch() // the write may have been slow
 		}
 		switch {
 		case err == nil:
@@ -208,12 +204,11 @@ func (c *pump) down() {
 		case errors.Is(err, exchange.ErrInterrupted):
 			c.fail(exchange.FaultUpstream, err)
 		default:
-			// Only the upward direction ends: what was written to the client must still
-			// reach it.
+			// Only up is stopped: bytes already written to the client must still reach it.
 			c.recordFailure(exchange.FaultUpstream, err)
 			c.upStopped.Store(true)
 			c.client.StopReads()
-			_ = c.endpoint.Close() // it is given up
+			_ = c.endpoint.Close()
 		}
 		return
 	}
@@ -224,7 +219,7 @@ func (c *pump) down() {
 func (c *pump) discardResponse() {
 	select {
 	case <-c.upEnded:
-		return // it has had these
+		return // they have been delivered
 	default:
 	}
 	ended := make(chan struct{})
