@@ -1,8 +1,8 @@
 package registry
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -11,17 +11,12 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// sweepWorkers bounds how many instances are probed and adopted at a time.
-const sweepWorkers = 32
-
-// sweep looks after instances without an owner: it adopts those that this edge
-// is placed to look after and can probe, marks as orphaned those that nobody
-// adopted, and removes those that were orphaned for the orphan TTL. It also
-// probes the stale instances of this edge.
+// sweep handles instances without an owner. It adopts nearby ones that answer a probe, marks those
+// that nobody adopts as orphaned, and removes them after the orphan TTL. It also probes this edge's
+// stale instances.
 func (r *Registry) sweep(ctx context.Context) {
-	s := sweeper{Registry: r, found: make(map[federation.Key]*stray)}
+	s := sweeper{Registry: r}
 	due := time.NewTimer(wait.Jitter(r.timing.AdoptGrace))
-	defer due.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -35,7 +30,7 @@ func (r *Registry) sweep(ctx context.Context) {
 	}
 }
 
-// sweeper is what the sweep's goroutine keeps to itself.
+// sweeper is the state of the sweep goroutine.
 type sweeper struct {
 	*Registry
 	found map[federation.Key]*stray
@@ -45,10 +40,8 @@ type sweeper struct {
 type stray struct {
 	instance *federation.Instance
 	since    time.Time // when this edge noticed
-	probeAt  time.Time // not before
-	rank     int
-	zoneEdge bool // an edge of its zone lives
-	seen     bool // in this look
+	probeAt  time.Time // the earliest time of the next probe
+	zoneEdge bool      // its zone has a living edge
 	// replaced: it is stale, and another instance of its service and zone has its address.
 	replaced bool
 }
@@ -56,20 +49,13 @@ type stray struct {
 // place is where an instance serves. Zones may be separate networks with the same addresses.
 type place struct{ service, zone, address string }
 
-// The ranks of an edge for an instance without owner: its zone's edges come
-// first, then its region's; others only mark it.
-const (
-	rankZone = iota
-	rankRegion
-	rankFar
-)
-
-// look notes which instances have no owner, and which of this edge are stale.
+// look finds the instances without an owner, and this edge's stale ones.
 func (s *sweeper) look(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	previous := s.found
+	s.found = make(map[federation.Key]*stray)
 	if !s.view.live || s.view.stale == 0 && !s.view.ownerless() {
-		clear(s.found)
 		return
 	}
 	zones := make(map[string]bool)
@@ -81,12 +67,9 @@ func (s *sweeper) look(now time.Time) {
 		if s.isOwned(i) && !s.ownsStale(i) || i.Revision == 0 && s.view.cached { // see restoreLost
 			continue
 		}
-		st := s.found[key]
-		if st == nil {
-			st = &stray{since: now}
-			s.found[key] = st
-		}
-		st.instance, st.rank, st.zoneEdge, st.seen, st.replaced = i, s.rank(i), zones[i.Zone], true, false
+		st := cmp.Or(previous[key], &stray{since: now})
+		st.instance, st.zoneEdge, st.replaced = i, zones[i.Zone], false
+		s.found[key] = st
 		if s.ownsStale(i) && !s.view.beats[key].isRefused(i, now) {
 			stale[place{i.Service, i.Zone, i.Address}] = st
 		}
@@ -97,12 +80,6 @@ func (s *sweeper) look(now time.Time) {
 				st.replaced = true
 			}
 		}
-	}
-	for key, st := range s.found {
-		if !st.seen {
-			delete(s.found, key)
-		}
-		st.seen = false
 	}
 }
 
@@ -117,18 +94,7 @@ func (s *sweeper) ownsStale(i *federation.Instance) bool {
 	return i.Stale && i.Owner == s.self && i.OrphanedAt.IsZero()
 }
 
-func (s *sweeper) rank(i *federation.Instance) int {
-	self := s.opts.Self
-	switch {
-	case self.Zone == i.Zone:
-		return rankZone
-	case self.Region != "" && self.Region == i.Region:
-		return rankRegion
-	}
-	return rankFar
-}
-
-// round does what is due for each stray.
+// round handles all candidates whose grace period is over.
 func (s *sweeper) round(ctx context.Context) {
 	now := time.Now()
 	s.look(now)
@@ -138,18 +104,17 @@ func (s *sweeper) round(ctx context.Context) {
 			due = append(due, st)
 		}
 	}
-	// Siblings work on the same list: in another order each, they share it.
+	// Other edges have the same list. Different orders spread the work among them.
 	rand.Shuffle(len(due), func(a, b int) { due[a], due[b] = due[b], due[a] })
-	eachOf(ctx, due, sweepWorkers, func(st *stray) { s.tend(ctx, st, time.Now()) })
+	eachOf(ctx, due, func(st *stray) { s.tend(ctx, st, time.Now()) })
 }
 
-// tend does what is due for one stray. Each is tended by one goroutine.
+// tend takes the next step for one candidate. Only one goroutine at a time handles a candidate.
 func (s *sweeper) tend(ctx context.Context, st *stray, now time.Time) {
 	i, age := st.instance, now.Sub(st.since)
 	orphan := !i.OrphanedAt.IsZero()
-	var err error
 	switch {
-	case st.replaced: // whatever answers at its address is the other one
+	case st.replaced: // a probe would reach the other instance
 		s.expire(ctx, i)
 	case s.ownsStale(i):
 		if !now.Before(st.probeAt) {
@@ -157,54 +122,43 @@ func (s *sweeper) tend(ctx context.Context, st *stray, now time.Time) {
 			s.probeStale(ctx, i)
 		}
 	case orphan && s.opts.Now().Sub(i.OrphanedAt) > s.opts.OrphanTTL:
-		err = s.bury(ctx, i)
+		s.bury(ctx, i)
 	case s.eligible(st, age, orphan) && !now.Before(st.probeAt):
 		st.probeAt = now.Add(wait.Jitter(s.timing.OrphanProbe))
-		if s.probe(ctx, i) {
-			err = s.adoptWithin(ctx, i)
+		if !s.probe(ctx, i) {
+			return
+		}
+		if err := s.adopt(ctx, i, "probe"); err != nil && ctx.Err() == nil {
+			s.log.Debug("instance is not adopted", "instance", i.String(), "error", err)
 		}
 	case !orphan && age >= 2*s.timing.AdoptTier:
-		err = s.markOrphaned(ctx, i)
-	}
-	var owned *OwnedError
-	if err != nil && !errors.As(err, &owned) && ctx.Err() == nil {
-		s.log.Debug("instance without owner is tried again", "instance", i.String(), "error", err)
+		s.markOrphaned(ctx, i)
 	}
 }
 
-// eligible reports whether it is this edge's turn to adopt.
+// eligible reports whether it is this edge's turn to adopt an instance. The edges of its zone come
+// first, then those of its region. Other edges only mark it as orphaned.
 func (s *sweeper) eligible(st *stray, age time.Duration, orphan bool) bool {
-	if s.opts.Probe == nil {
-		return false
-	}
-	switch st.rank {
-	case rankZone:
-		return true
-	case rankRegion:
-		return orphan || !st.zoneEdge || age >= s.timing.AdoptTier
-	}
-	return false
+	self, i := s.opts.Self, st.instance
+	sameRegion := self.Region != "" && self.Region == i.Region
+	return s.opts.Probe != nil && (self.Zone == i.Zone || sameRegion && (orphan || !st.zoneEdge || age >= s.timing.AdoptTier))
 }
 
-func (s *sweeper) adoptWithin(ctx context.Context, i *federation.Instance) error {
-	ctx, cancel := context.WithTimeout(ctx, s.timing.Write)
-	defer cancel()
-	return s.adopt(ctx, i, "probe")
-}
-
-// adopt makes this edge the owner of an instance whose owner is gone, or that returns
-// home; it is well when it is this edge's already. *OwnedError when somebody else was
-// faster or the owner is back. By heartbeat, an owner that is dead by gossip
-// is gone enough; by probe, only one without a lease is.
+// adopt makes this edge the owner of an instance whose owner is gone or in the wrong zone. It
+// succeeds if this edge is the owner already. It returns *OwnedError if another edge was faster or
+// the owner is back. A heartbeat leads here as soon as gossip considers the owner dead, the sweep
+// only when the owner's lease has ended.
 func (r *Registry) adopt(ctx context.Context, i *federation.Instance, reason string) error {
-	if err := r.lease.Wait(ctx); err != nil {
-		return unavailable(ctx, "adopt "+i.String(), err)
+	ctx, cancel := context.WithTimeout(ctx, r.timing.Write)
+	defer cancel()
+	if err := r.waitForLease(ctx, "adopt", i.Key); err != nil {
+		return err
 	}
 	var before *federation.Instance // nil: there is nothing to adopt
 	stored, err := r.perform(ctx, i.Key, write{
 		action: "adopt after " + reason,
 		known:  record{instance: i, mod: i.Revision},
-		decide: func(current record, living func(string) bool) (decision, error) {
+		decide: func(current record, living map[string]bool) (decision, error) {
 			before = nil
 			if current.instance == nil {
 				return decision{}, fmt.Errorf("adopt %s: %w", i.Key, ErrNotFound)
@@ -222,51 +176,26 @@ func (r *Registry) adopt(ctx context.Context, i *federation.Instance, reason str
 			return decision{next: record{instance: &next}, absent: absent}, nil
 		},
 	})
-	if err != nil {
-		return err
-	}
-	if before != nil {
+	if err == nil && before != nil {
 		r.counters.adopted.Add(1)
 		r.granted(stored.instance, before)
 	}
-	return nil
-}
-
-// markOrphaned says for all edges that an instance has no owner, and since
-// when.
-func (s *sweeper) markOrphaned(ctx context.Context, i *federation.Instance) error {
-	ctx, cancel := context.WithTimeout(ctx, s.timing.Write)
-	defer cancel()
-	_, err := s.perform(ctx, i.Key, write{
-		action: "mark as orphaned",
-		known:  record{instance: i, mod: i.Revision},
-		decide: func(current record, living func(string) bool) (decision, error) {
-			c := current.instance
-			if c == nil || !c.OrphanedAt.IsZero() || living(c.Owner) || s.ownerState(c.Owner) != ownerGone {
-				return decision{}, errUnchanged
-			}
-			next := *c
-			next.OrphanedAt = s.opts.Now().UTC().Truncate(time.Second)
-			return decision{next: record{instance: &next}, absent: c.Owner}, nil
-		},
-	})
 	return err
 }
 
-// bury removes an instance that was orphaned for the orphan TTL.
-func (s *sweeper) bury(ctx context.Context, i *federation.Instance) error {
-	ctx, cancel := context.WithTimeout(ctx, s.timing.Write)
-	defer cancel()
-	_, err := s.perform(ctx, i.Key, write{
-		action: "expire orphan",
-		known:  record{instance: i, mod: i.Revision},
-		decide: func(current record, _ func(string) bool) (decision, error) {
-			c := current.instance
-			if c == nil || c.OrphanedAt.IsZero() || s.opts.Now().Sub(c.OrphanedAt) <= s.opts.OrphanTTL {
-				return decision{}, errUnchanged
-			}
-			return decision{next: record{tomb: tombstoneOf(c, EventExpiredOrphan)}}, nil
-		},
+// markOrphaned records since when an instance has had no owner.
+func (s *sweeper) markOrphaned(ctx context.Context, i *federation.Instance) {
+	s.maintain(ctx, i, "mark as orphaned", func(c federation.Instance, living map[string]bool) (decision, bool) {
+		due := c.OrphanedAt.IsZero() && !living[c.Owner] && s.ownerState(c.Owner) == ownerGone
+		c.OrphanedAt = s.opts.Now().UTC().Truncate(time.Second)
+		return decision{next: record{instance: &c}, absent: c.Owner}, due
 	})
-	return err
+}
+
+// bury removes an instance that has been orphaned for the orphan TTL.
+func (s *sweeper) bury(ctx context.Context, i *federation.Instance) {
+	s.maintain(ctx, i, "expire orphan", func(c federation.Instance, _ map[string]bool) (decision, bool) {
+		due := !c.OrphanedAt.IsZero() && s.opts.Now().Sub(c.OrphanedAt) > s.opts.OrphanTTL
+		return decision{next: record{tomb: tombstoneOf(&c, EventExpiredOrphan)}}, due
+	})
 }

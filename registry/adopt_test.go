@@ -46,7 +46,7 @@ func TestSiblingOfTheZoneAdopts(t *testing.T) {
 		}
 	}
 	r.agree(living...)
-	eventually(t, "all are counted", func() bool { s := a2.Status(); return s.Adopted == count && s.Owned == count })
+	eventually(t, "all are counted", func() bool { s := a2.Status(); return a2.counters.adopted.Load() == count && s.Owned == count })
 	// Adoption says nothing else about an instance: nobody lost a write.
 	if lost := b.events.of("u0", EventSuperseded); len(lost) != 0 {
 		t.Errorf("told %+v", lost)
@@ -92,7 +92,7 @@ func TestOrphanStaysUntilAnEdgeOfItsRegionComes(t *testing.T) {
 	if e := c.events.of("u1", EventOrphaned); len(e) != 1 {
 		t.Errorf("told %+v", e)
 	}
-	if s := c.Status(); s.Orphans != 2 || s.Owned != 0 || s.Adopted != 0 {
+	if s := c.Status(); s.Orphans != 2 || s.Owned != 0 || c.counters.adopted.Load() != 0 {
 		t.Errorf("status %+v", s)
 	}
 	// A heartbeat is adopted by any edge.
@@ -168,7 +168,7 @@ func TestProbeThatFailsPreventsAdoption(t *testing.T) {
 		t.Error("orphaned without a probe")
 	}
 	eventually(t, "probed again and again", func() bool { return probes.Load() > before+1 })
-	if b.Status().Adopted != 0 {
+	if b.counters.adopted.Load() != 0 {
 		t.Error("adopted without being reached")
 	}
 	reached.Store(true)

@@ -110,7 +110,9 @@ func (r *Registry) useCache(l *listing, savedAt time.Time) {
 	r.mu.Unlock()
 
 	r.publish(l, nil, next.edges)
-	r.state.cached(savedAt)
+	r.mu.Lock()
+	r.state.fromCache, r.state.confirmed = true, savedAt
+	r.mu.Unlock()
 	r.markReady()
 	r.log.Info("etcd does not answer, cached snapshot is used", "instances", len(l.instances), "revision", l.Revision, "saved", savedAt)
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// change is what one write, or several that waited for etcd together, does to an
-// instance: it is registered or removed, if either is set, and then updated.
+// change is the effect of one write, or of several merged ones: an optional registration or
+// removal, followed by an update.
 type change struct {
-	registered *federation.Instance // as it says itself
+	registered *federation.Instance // as the client sent it
 	removed    bool
 	update     federation.InstanceUpdate
 }
 
-// then returns the change that does what c does and then what next does. A registration
-// or a removal ends a drain and a failure, but an operator's weight stays.
+// then combines c with a later change. A registration or a removal ends a drain and a failure, but
+// keeps an operator's weight.
 func (c change) then(next change) change {
 	if next.registered != nil || next.removed {
 		next.update.Weight = cmp.Or(next.update.Weight, c.update.Weight)
@@ -26,8 +26,8 @@ func (c change) then(next change) change {
 	return c
 }
 
-// keeping returns the change without what it does to fields that others have changed since
-// its writer saw the instance, nil for none.
+// keeping returns a change that leaves those fields alone that differ between seen and now. seen is
+// the instance when the change was accepted, or nil.
 func (c change) keeping(seen, now *federation.Instance) change {
 	if seen == nil {
 		return c
@@ -44,8 +44,8 @@ func (c change) keeping(seen, now *federation.Instance) change {
 	return c
 }
 
-// apply returns what a key holds after the change. Unless the change is a
-// registration, the key must hold an instance.
+// apply returns the record after the change. Except for a registration, current must hold an
+// instance.
 func (c change) apply(current record) record {
 	var next federation.Instance
 	if c.registered != nil {
@@ -62,8 +62,7 @@ func (c change) apply(current record) record {
 	return record{instance: &next}
 }
 
-// operatorWeight returns the weight that an operator has set, nil if there is none. That
-// of a removed instance is known as long as its tombstone.
+// operatorWeight returns the weight that an operator has set, or nil. A tombstone keeps it.
 func (r record) operatorWeight() *int {
 	switch {
 	case r.instance != nil && r.instance.RegisteredWeight != nil:

@@ -109,7 +109,7 @@ func TestWatchResumesAfterCompaction(t *testing.T) {
 	eventually(t, "stale", func() bool { return !a.Status().StaleSince.IsZero() })
 	a.gate.reopen(r.etcd)
 	r.agree(a)
-	if n := a.Status().Relists; n != 0 {
+	if n := a.counters.relists.Load(); n != 0 {
 		t.Errorf("%d lists", n)
 	}
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/grayfed/grayfed/registry/etcdtest"
 )
 
-// A user's client is made while etcd is away, and works once it is back.
+// A user's client is made while etcd is down, and works once it is back.
 func TestConnectWithUserDoesNotWaitForEtcd(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

@@ -55,7 +55,7 @@ func TestConcurrentWritesHaveOneOrder(t *testing.T) {
 		}
 	}
 	r.agree(a, b, c)
-	if n := a.Status().Conflicts + b.Status().Conflicts; n == 0 {
+	if n := a.counters.conflicts.Load() + b.counters.conflicts.Load(); n == 0 {
 		t.Error("no write ever met another: this tested nothing")
 	}
 	final, _, _ := r.stored()
@@ -216,7 +216,7 @@ func TestWritesThatAlwaysConflictEnd(t *testing.T) {
 	value, tries := string(got.Kvs[0].Value), 0
 	_, err = a.perform(context.Background(), key("u1"), write{
 		action: "test",
-		decide: func(current record, _ func(string) bool) (decision, error) {
+		decide: func(current record, _ map[string]bool) (decision, error) {
 			tries++
 			r.write(name, value)
 			return decision{next: record{instance: current.instance}}, nil

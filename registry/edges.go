@@ -36,7 +36,7 @@ type ownerState int
 
 const (
 	ownerAlive ownerState = iota + 1
-	ownerDead             // by gossip; its lease has yet to run out
+	ownerDead             // by gossip; its lease has not expired yet
 	ownerGone             // its lease is gone
 )
 
@@ -51,7 +51,7 @@ func (r *Registry) ownerState(id string) ownerState {
 		return ownerAlive
 	case !leased:
 		return ownerGone // by this view; the transaction checks it
-	// Gossip may need a moment to meet an edge that has just come.
+	// Gossip may need a moment to discover a new edge.
 	case alive != nil && !(*alive)(id) && time.Since(e.seen) > r.timing.EdgeLease:
 		return ownerDead
 	}

@@ -7,11 +7,11 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// EventKind says what became of an instance.
+// EventKind says what happened to an instance.
 type EventKind string
 
 // The kinds. Those up to EventExpiredOrphan are seen by every edge, in etcd's
-// order; the others only by the edge that they concern.
+// order; the others only by the edge that made the write.
 const (
 	EventRegistered    EventKind = "registered"
 	EventUpdated       EventKind = "updated"
@@ -28,7 +28,7 @@ const (
 	// EventSuperseded: a write of this edge was overwritten, by another edge
 	// or by a concurrent write of this one.
 	EventSuperseded EventKind = "superseded"
-	// EventReplayRejected: a write that was queued while etcd was away was
+	// EventReplayRejected: a write that was queued while etcd was down was
 	// dropped, because the instance was removed, registered by another program
 	// or taken over by another edge since.
 	EventReplayRejected EventKind = "replay-rejected"
@@ -36,19 +36,17 @@ const (
 	EventReplayExpired EventKind = "replay-expired"
 )
 
-// Event is one thing that became of one instance.
+// Event is one change of one instance.
 type Event struct {
 	Kind EventKind
 	federation.Key
-	// Stamp is that of the write told of; of a superseded or refused write,
-	// that of the loser.
+	// Stamp is the stamp of the write. If two writes are involved, it is that of the loser.
 	Stamp federation.Stamp
-	// By is the stamp of the write that won, where there are two.
+	// By is the stamp of the winner, if two writes are involved.
 	By federation.Stamp
-	// Revision is etcd's of the write that stands; 0 when it is not known.
+	// Revision is etcd's revision of the winning write, or 0 if it is unknown.
 	Revision int64
-	// Owner is the owning edge after it, Previous the one before when it
-	// differs.
+	// Owner is the owner after the event. Previous is the one before, if it differs.
 	Owner    string
 	Previous string
 	Time     time.Time // when this edge saw it
@@ -105,15 +103,15 @@ func (r *Registry) appendEvents(events []Event, before, after *federation.Instan
 	return events
 }
 
-// sameState reports whether a write that makes after of before is needless.
+// sameState reports whether writing after over before would change nothing.
 func sameState(before, after *federation.Instance) bool {
 	return before != nil && after != nil && sameContent(before, after) &&
 		before.Draining == after.Draining && before.Failed == after.Failed && before.Stale == after.Stale &&
 		before.Weight == after.Weight
 }
 
-// sameContent reports whether an instance has said the same of itself in two states,
-// whoever owned it, whenever that was written, and whatever others said of it.
+// sameContent reports whether two instances were registered with the same data. It ignores the
+// owner, the stamps, and the fields that edges and operators set.
 func sameContent(a, b *federation.Instance) bool {
 	return reflect.DeepEqual(content(a), content(b))
 }

@@ -10,10 +10,8 @@ import (
 )
 
 const (
-	// expireWorkers bounds how many instances are removed or marked at a time.
-	expireWorkers = 32
 	// When more than silentPercent of the instances of this edge, or of one service, are silent
-	// at once, and at least silentMinimum, the cause is more likely the way to this edge than
+	// at once, and at least silentMinimum, the cause is more likely the network than
 	// the instances, as in Eureka's self-preservation mode.
 	silentPercent = 15
 	silentMinimum = 5
@@ -22,22 +20,22 @@ const (
 	unansweredProbes = 10
 )
 
-// expireLapsed removes the instances of this edge that had no heartbeat for their TTL, or
-// marks them as stale, until heartbeats are accepted again.
+// expireLapsed removes this edge's instances that had no heartbeat for their TTL, or marks them as
+// stale until their heartbeats resume.
 func (r *Registry) expireLapsed(ctx context.Context) {
 	const longest = time.Second // the shortest TTL
 	delay, last := longest, time.Now()
 	for wait.Sleep(ctx, delay) {
 		now := time.Now()
 		if slept := now.Sub(last) - delay; slept > longest {
-			// This process stood still: it did not hear what was said.
-			r.log.Warn("process was paused, heartbeats get their full time again", "pause", slept)
+			// This process was paused, so it has missed heartbeats.
+			r.log.Warn("process was paused, restarting the TTL of all instances", "pause", slept)
 			r.mu.Lock()
 			r.view.regrant(now)
 			r.mu.Unlock()
 		}
 		lapsed, next := r.lapsed(now)
-		eachOf(ctx, lapsed, expireWorkers, func(l lapse) { r.settle(ctx, l) })
+		eachOf(ctx, lapsed, func(l lapse) { r.settle(ctx, l) })
 		last = time.Now()
 		delay = min(max(next.Sub(last), 10*time.Millisecond), longest)
 	}
@@ -51,8 +49,8 @@ type lapse struct {
 	answers  bool   // it is kept only if it answers a probe
 }
 
-// lapsed returns the instances of this edge that are to be removed or marked, and when the
-// time of the next one is over.
+// lapsed returns this edge's instances that have to be removed or marked, and when the next TTL
+// ends.
 func (r *Registry) lapsed(now time.Time) (found []lapse, next time.Time) {
 	next = now.Add(time.Minute)
 	r.mu.Lock()
@@ -94,23 +92,23 @@ func (r *Registry) lapsed(now time.Time) (found []lapse, next time.Time) {
 }
 
 // silence counts instances that send heartbeats, and those of them that are silent.
-type silence struct{ held, silent int }
+type silence struct{ total, silent int }
 
 func (s *silence) add(silent bool) {
-	s.held++
+	s.total++
 	if silent {
 		s.silent++
 	}
 }
 
 func (s *silence) ofMany() bool {
-	return s.silent >= silentMinimum && 100*s.silent > silentPercent*s.held
+	return s.silent >= silentMinimum && 100*s.silent > silentPercent*s.total
 }
 
-// findReasons says which of the instances that have lapsed are to be kept, and why. many
-// reports whether those of a service are not the only silent ones, and hears is that of the view.
+// findReasons decides which expired instances are kept, and why. many reports whether too many
+// instances are silent for those of a service to be removed.
 func (v *view) findReasons(lapsed []lapse, many func(service string) bool, hears func() bool, now time.Time) {
-	heard := sync.OnceValue(func() map[string]bool { return v.heardServices(now) })
+	active := sync.OnceValue(func() map[string]bool { return v.heardServices(now) })
 	for n := range lapsed {
 		l := &lapsed[n]
 		i := l.instance
@@ -118,31 +116,31 @@ func (v *view) findReasons(lapsed []lapse, many func(service string) bool, hears
 		switch {
 		case l.resumed, i.Failed, i.Stale, b.isGone(i, now, hears):
 		case b.isRefused(i, now):
-			l.keep = "its heartbeats are refused: check its token"
+			l.keep = "its heartbeats are rejected: check its token"
 		case many(i.Service):
 			l.keep = "many instances fell silent at once: check the network between them and this edge"
-		case !heard()[i.Service] && !b.down:
+		case !active()[i.Service] && !b.down:
 			l.keep, l.answers = "it answers probes, and no instance of its service sends heartbeats to this edge any more", true
 		}
 	}
 }
 
-// silent reports whether a heartbeat of an instance is overdue. They come three times in a
-// TTL, or as the last two did.
+// silent reports whether a heartbeat is overdue. Heartbeats are expected three times per TTL, or at
+// the interval between the last two.
 func (b beat) silent(i *federation.Instance, now time.Time) bool {
 	ttl := time.Duration(i.TTL)
 	return !b.until.After(now) || now.Sub(b.until.Add(-ttl)) > max(ttl/2, b.pause*5/4)
 }
 
-// isRefused reports whether heartbeats of an instance arrive and are refused. Such an instance
+// isRefused reports whether heartbeats of an instance arrive and are rejected. Such an instance
 // is not silent.
 func (b beat) isRefused(i *federation.Instance, now time.Time) bool {
-	return now.Sub(b.refused) < time.Duration(i.TTL)
+	return now.Sub(b.rejected) < time.Duration(i.TTL)
 }
 
-// isGone reports whether a silent instance has surely ended: another one has its address, or
-// something answers there again after it was down, and a living instance would have sent a
-// heartbeat by now, as others do. What answers may be any program.
+// isGone reports whether a silent instance has certainly ended. Either another instance has its
+// address, or the address was down and has answered again for a TTL while only other instances sent
+// heartbeats. Any program may be answering there.
 func (b beat) isGone(i *federation.Instance, now time.Time, hears func() bool) bool {
 	return !b.isRefused(i, now) && (b.replaced || !b.returned.IsZero() && now.Sub(b.returned) >= time.Duration(i.TTL) && hears())
 }
@@ -158,8 +156,8 @@ func (v *view) hears(now time.Time) bool {
 	return false
 }
 
-// heardServices returns the services of which an instance that may get requests sends heartbeats to
-// this edge, or needs none.
+// heardServices returns the services with a usable instance that sends heartbeats to this edge or
+// needs none.
 func (v *view) heardServices(now time.Time) map[string]bool {
 	services := make(map[string]bool)
 	for key, b := range v.beats {
@@ -180,44 +178,27 @@ func (r *Registry) settle(ctx context.Context, l lapse) {
 	}
 }
 
-// markStale says for all edges whether an instance is stale, unless a heartbeat, another
-// write or another owner came in between.
+// markStale sets or clears the stale flag, unless a heartbeat, a write or a new owner came first.
 func (r *Registry) markStale(ctx context.Context, i *federation.Instance, stale bool, reason string) {
-	ctx, cancel := context.WithTimeout(ctx, r.timing.Write)
-	defer cancel()
 	action := "resume"
 	if stale {
 		action = "mark as stale"
 	}
-	marked := false
-	_, err := r.perform(ctx, i.Key, write{
-		action: action,
-		known:  record{instance: i, mod: i.Revision},
-		decide: func(current record, _ func(string) bool) (decision, error) {
-			c := current.instance
-			marked = c != nil && c.Owner == r.self && c.Stale != stale && r.isLapsed(i.Key) == stale
-			if !marked {
-				return decision{}, errUnchanged
-			}
-			next := *c
-			next.Stale = stale
-			return decision{next: record{instance: &next}}, nil
-		},
+	_, marked := r.maintain(ctx, i, action, func(c federation.Instance, _ map[string]bool) (decision, bool) {
+		due := c.Owner == r.self && c.Stale != stale && r.isLapsed(i.Key) == stale
+		c.Stale = stale
+		return decision{next: record{instance: &c}}, due
 	})
 	switch {
-	case err != nil:
-		// It stays due and is tried again.
-		r.log.Debug("instance is not marked yet", "instance", i.String(), "action", action, "error", err)
 	case !marked:
 	case stale:
-		r.log.Warn("instance kept as stale, since its heartbeats ended but it may live", "instance", i.String(), "reason", reason)
+		r.log.Warn("instance kept as stale, since its heartbeats ended but it may be alive", "instance", i.String(), "reason", reason)
 	default:
 		r.log.Info("heartbeats of a stale instance are accepted again", "instance", i.String())
 	}
 }
 
-// probeStale probes a stale instance of this edge, and removes one that has not answered for
-// long.
+// probeStale probes a stale instance of this edge, and removes it after unansweredProbes failures.
 func (r *Registry) probeStale(ctx context.Context, i *federation.Instance) {
 	answers := r.probe(ctx, i)
 	r.mu.Lock()
@@ -242,30 +223,13 @@ func (r *Registry) probe(ctx context.Context, i *federation.Instance) bool {
 	return r.opts.Probe != nil && r.opts.Probe(ctx, i)
 }
 
-// expire removes one instance unless a heartbeat, another write or another
-// owner came in between.
+// expire removes an instance, unless a heartbeat, a write or a new owner came first.
 func (r *Registry) expire(ctx context.Context, i *federation.Instance) {
-	ctx, cancel := context.WithTimeout(ctx, r.timing.Write)
-	defer cancel()
-	after, err := r.perform(ctx, i.Key, write{
-		action: "expire",
-		known:  record{instance: i, mod: i.Revision},
-		decide: func(current record, _ func(string) bool) (decision, error) {
-			c := current.instance
-			if c == nil || c.Owner != r.self || !r.isLapsed(i.Key) {
-				return decision{}, errUnchanged
-			}
-			if c.Stale && !i.Stale { // it was marked, and i is from before that
-				return decision{}, errUnchanged
-			}
-			return decision{next: record{tomb: tombstoneOf(c, EventExpired)}}, nil
-		},
+	after, _ := r.maintain(ctx, i, "expire", func(c federation.Instance, _ map[string]bool) (decision, bool) {
+		markedSince := c.Stale && !i.Stale
+		return decision{next: record{tomb: tombstoneOf(&c, EventExpired)}}, c.Owner == r.self && r.isLapsed(i.Key) && !markedSince
 	})
-	switch {
-	case err != nil:
-		// It stays due and is tried again.
-		r.log.Debug("lapsed instance is not removed yet", "instance", i.String(), "error", err)
-	case after.tomb != nil:
+	if after.tomb != nil {
 		r.counters.expired.Add(1)
 		r.disown(i.Key, after.mod)
 	}

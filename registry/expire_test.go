@@ -147,7 +147,7 @@ func TestRejectedHeartbeatsForTenMinutes(t *testing.T) {
 		for n := range count {
 			if k := key(fmt.Sprintf("u%d", n)); (int(at/time.Second)+n)%5 == 0 {
 				held := h.view.beats[k]
-				held.refused = h.start.Add(at)
+				held.rejected = h.start.Add(at)
 				h.view.beats[k] = held
 			}
 		}
@@ -182,7 +182,7 @@ func TestRejectedHeartbeatsAreNotSilence(t *testing.T) {
 		switch {
 		case n < 6:
 			held := h.view.beats[k]
-			held.refused = h.start.Add(now - time.Second)
+			held.rejected = h.start.Add(now - time.Second)
 			h.view.beats[k] = held
 		case n < 19:
 			h.heartbeat(k.ID, now-time.Second)

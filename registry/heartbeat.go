@@ -10,15 +10,15 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Heartbeat takes an instance's sign of life at any edge: it refreshes what
-// this edge owns, passes it on to a living owner, and adopts what has none, or has one in
-// another zone while this edge is in the instance's.
-// ErrNotFound when nothing is registered, so that the instance registers anew, when
-// it is said to have failed: it lives, and when its last registration was queued and dropped.
+// Heartbeat accepts an instance's heartbeat at any edge. The owner restarts the TTL. Another edge
+// forwards the heartbeat to the owner. It adopts the instance instead if the owner is gone, or if
+// only this edge is in the instance's zone.
 //
-// Without its lease this edge may have lost what it owns to another that does
-// not hear the heartbeats, so they are relayed as well. ErrIsolated when that cannot be:
-// this edge has taken the heartbeat, and another one should get it too.
+// ErrNotFound asks the instance to register again: it is not registered, is marked as failed, or
+// its queued registration was dropped.
+//
+// An owner without a lease also relays the heartbeat, because another edge may have adopted the
+// instance. If it cannot, it returns ErrIsolated, and the instance should try another edge too.
 func (r *Registry) Heartbeat(ctx context.Context, key federation.Key) error {
 	own, err := r.heartbeat(ctx, key)
 	if own && !r.lease.Held() {
@@ -27,17 +27,15 @@ func (r *Registry) Heartbeat(ctx context.Context, key federation.Key) error {
 	return err
 }
 
-// heartbeat also reports whether this edge believes to own the instance.
+// heartbeat is Heartbeat without the relay. It reports whether this edge is the owner in its view.
 func (r *Registry) heartbeat(ctx context.Context, key federation.Key) (own bool, err error) {
-	r.mu.Lock()
-	i := r.view.instances[key]
-	r.mu.Unlock()
+	i := r.instance(key)
 	if r.pending.hasDropped(key, i) {
 		return false, fmt.Errorf("heartbeat of %s, whose registration was dropped: %w", key, ErrNotFound)
 	}
 	own = r.refresh(key)
 	if i != nil && i.Failed && r.pending.held(key) == nil {
-		// This view may be old. Without etcd it has to do.
+		// The view may be outdated. If etcd cannot confirm the failure, the heartbeat counts.
 		if stored, err := r.lookUp(ctx, key); err == nil && stored.Failed {
 			return own, fmt.Errorf("heartbeat of %s, which is reported as failed: %w", key, ErrNotFound)
 		}
@@ -48,8 +46,7 @@ func (r *Registry) heartbeat(ctx context.Context, key federation.Key) (own bool,
 	return false, r.beatOfAnother(ctx, key, i)
 }
 
-// beatOfAnother takes the heartbeat of an instance that this edge does not own,
-// nil for one that it does not know.
+// beatOfAnother handles the heartbeat of another edge's instance. i is nil if the view lacks it.
 func (r *Registry) beatOfAnother(ctx context.Context, key federation.Key, i *federation.Instance) error {
 	if i == nil {
 		// Registered a moment ago at another edge, or not at all.
@@ -59,27 +56,25 @@ func (r *Registry) beatOfAnother(ctx context.Context, key federation.Key, i *fed
 		}
 	}
 	if i.Owner == r.self && i.OrphanedAt.IsZero() {
-		return nil // the watch is about to bring it, with a full TTL
+		return nil // the watch is about to deliver it, with a full TTL
 	}
 	ownerLives := i.OrphanedAt.IsZero() && r.ownerState(i.Owner) == ownerAlive
 	if ownerLives && (!r.returnsHome(i) || !r.lease.Held()) {
 		return r.passOn(ctx, i.Owner, key)
 	}
-	call, cancel := context.WithTimeout(ctx, r.timing.Write)
-	defer cancel()
-	err := r.adopt(call, i, "heartbeat")
+	err := r.adopt(ctx, i, "heartbeat")
 	var owned *OwnedError
 	switch {
-	case errors.As(err, &owned): // somebody was faster
+	case errors.As(err, &owned): // another edge was faster
 		return r.passOn(ctx, owned.Owner, key)
-	case err != nil && ownerLives: // its owner can take the heartbeat still
+	case err != nil && ownerLives: // the owner can still accept the heartbeat
 		return r.passOn(ctx, i.Owner, key)
 	}
 	return err
 }
 
-// lookUp reads an instance that the view does not have from etcd. It is
-// bounded, because who sends heartbeats for unknown ids may send many.
+// lookUp reads an instance from etcd. Concurrent reads are limited, because a client can send many
+// heartbeats for unknown ids.
 func (r *Registry) lookUp(ctx context.Context, key federation.Key) (*federation.Instance, error) {
 	if !federation.ValidName(key.Service) || !federation.ValidName(key.ID) {
 		return nil, fmt.Errorf("heartbeat: %w", ErrNotFound)
@@ -106,7 +101,7 @@ func (r *Registry) lookUp(ctx context.Context, key federation.Key) (*federation.
 func (r *Registry) passOn(ctx context.Context, owner string, key federation.Key) error {
 	forward := r.forward.Load()
 	if forward == nil {
-		return fmt.Errorf("heartbeat of %s: %w: no way to edge %s, which owns it", key, ErrUnavailable, owner)
+		return fmt.Errorf("heartbeat of %s: %w: no connection to edge %s, which owns it", key, ErrUnavailable, owner)
 	}
 	if err := (*forward)(ctx, owner, key); err != nil {
 		return unavailable(ctx, "heartbeat of "+key.String()+" to edge "+owner, err)
@@ -115,51 +110,50 @@ func (r *Registry) passOn(ctx context.Context, owner string, key federation.Key)
 	return nil
 }
 
-// HeartbeatFromPeer takes a heartbeat that another edge passed on. One for an
-// instance that is not owned here any more is counted and dropped: the other
-// edge is about to see who owns it.
+// HeartbeatFromPeer accepts a heartbeat that another edge has forwarded. If this edge is no longer
+// the owner, it counts and drops the heartbeat: the other edge will soon see the new owner.
 func (r *Registry) HeartbeatFromPeer(key federation.Key) {
 	if !r.refresh(key) {
 		r.counters.strayBeats.Add(1)
 	}
 }
 
-// refresh takes a heartbeat if this edge owns the instance.
+// refresh restarts an instance's TTL if this edge owns it.
 func (r *Registry) refresh(key federation.Key) (own bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.view.refresh(key, time.Now())
 }
 
-// RejectedHeartbeat notes that a heartbeat of an instance has come and was refused, for its
-// token for example. So the instance is not silent, and its owner keeps it as stale. That is
-// all: anybody can send such a heartbeat. RejectedHeartbeat does not block.
+// RejectedHeartbeat records that a heartbeat was rejected, for example because of its token. The
+// owner then keeps the instance as stale. Nothing else follows, since anybody can send such a
+// heartbeat. It does not block.
 func (r *Registry) RejectedHeartbeat(key federation.Key) {
 	r.counters.refusedBeats.Add(1)
 	if r.RejectedHeartbeatFromPeer(key) {
 		return
 	}
 	select {
-	case r.refused <- key:
-	default: // it comes again: a TTL has several
+	case r.rejected <- key:
+	default: // another one follows within the TTL
 	}
 }
 
-// RejectedHeartbeatFromPeer takes a heartbeat that another edge has refused. It reports whether
+// RejectedHeartbeatFromPeer records a heartbeat that another edge has rejected. It reports whether
 // this edge owns the instance.
 func (r *Registry) RejectedHeartbeatFromPeer(key federation.Key) (own bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	held, own := r.view.beats[key]
 	if own {
-		held.refused = time.Now()
+		held.rejected = time.Now()
 		r.view.beats[key] = held
 	}
 	return own
 }
 
-// ObserveHealth takes this edge's own judgements. An instance that is unhealthy for what it answers
-// is not down.
+// ObserveHealth records the results of this edge's health checks. An instance that answers with
+// errors does not count as down.
 func (r *Registry) ObserveHealth(records []federation.HealthRecord) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

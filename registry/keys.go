@@ -10,16 +10,15 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// keyspace lays the facts out below one prefix of etcd:
+// keyspace is the layout of the keys in etcd:
 //
 //	{prefix}/v1/audit/{edge}/{slot}             a receipt, leased
 //	{prefix}/v1/edges/{id}                      an edge, on its lease
-//	{prefix}/v1/history                         the mark of keepHistory: when it was written
+//	{prefix}/v1/history                         the mark of [etcd.Compactor]
 //	{prefix}/v1/instances/{service}/{id}        an instance or its tombstone
 //
-// Edges and instances lie next to each other so that one watch brings both in
-// the one order etcd gave them, and the receipts lie outside of it. They keep the name
-// "audit", because a queued write must find its receipt after an upgrade or a downgrade.
+// Edges and instances are adjacent, so that one watch delivers both in etcd's order. Receipts are
+// not watched. Their keys keep an old name, so that queued writes find them after an upgrade.
 type keyspace struct {
 	root      string
 	receipts  string

@@ -145,7 +145,7 @@ func TestRegistrationThatSaysNothingNew(t *testing.T) {
 	r.agree(a)
 	a.stop()
 	decide := func() error {
-		_, err := a.decideRegister(ctx, instance("u1", "az1"), PutOptions{}, record{instance: &after, mod: after.Revision}, nil)
+		_, err := a.decideRegister(ctx, instance("u1", "az1"), record{instance: &after, mod: after.Revision}, nil)
 		return err
 	}
 	if err := decide(); !errors.Is(err, errUnchanged) {
@@ -200,13 +200,13 @@ func TestHeartbeats(t *testing.T) {
 	eventually(t, "both are told", func() bool {
 		return len(a.events.of("silent", EventExpired)) == 1 && len(b.events.of("silent", EventExpired)) == 1
 	})
-	eventually(t, "it is counted", func() bool { s := a.Status(); return s.Expired == 1 && s.Owned == 3 })
-	if s := b.Status(); s.Forwarded == 0 || s.Owned != 0 {
+	eventually(t, "it is counted", func() bool { s := a.Status(); return a.counters.expired.Load() == 1 && s.Owned == 3 })
+	if s := b.Status(); b.counters.forwarded.Load() == 0 || s.Owned != 0 {
 		t.Errorf("status %+v", s)
 	}
 	b.HeartbeatFromPeer(key("own"))
-	if s := b.Status(); s.StrayHeartbeats != 1 {
-		t.Errorf("a heartbeat for somebody else's instance counted as %d", s.StrayHeartbeats)
+	if b.counters.strayBeats.Load() != 1 {
+		t.Errorf("a heartbeat for somebody else's instance counted as %d", b.counters.strayBeats.Load())
 	}
 }
 

@@ -106,8 +106,8 @@ func (r *Registry) decode(kv *mvccpb.KeyValue) entry {
 	return e
 }
 
-// intern keeps one copy of the texts that many instances share, which would
-// otherwise be most of their memory.
+// intern keeps one copy of the strings that many instances share. They would otherwise take most of
+// the memory.
 type intern map[string]string
 
 func (n intern) text(s *string) {

@@ -102,7 +102,7 @@ func TestLostTryThatArrivesLate(t *testing.T) {
 	var known tries
 	var made int64
 	w := write{action: "test"}
-	w.decide = func(current record, _ func(string) bool) (decision, error) {
+	w.decide = func(current record, _ map[string]bool) (decision, error) {
 		switch {
 		case known.lost == nil:
 			a.gate.shut()

@@ -11,80 +11,51 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// PutOptions go with a write.
+// PutOptions are the options of a write.
 type PutOptions struct {
-	// IfMatch, when not 0, is the revision that the instance must have:
-	// ErrPreconditionFailed when it has another or is not registered.
+	// IfMatch, unless 0, is the revision that the instance must have. Otherwise the write fails
+	// with ErrPreconditionFailed.
 	IfMatch int64
-	// Author says who asked, for the audit: at most 256 bytes are kept.
+	// Author is who asked for the write. The history keeps its first 256 bytes.
 	Author string
-	// Allow is asked once before something is written to etcd, with its size in bytes. The write
-	// ends with its error. nil allows everything. It is not asked about what is queued.
+	// Allow may reject the write. It is called once, with the value's size in bytes, before anything is
+	// sent to etcd. It is not called when a write is queued or replayed, and may be nil.
 	Allow func(size int) error
 }
 
-// Register makes this edge the owner of an instance and stores it as a whole,
-// last in etcd's order for its key. It counts as a heartbeat, and is no more than that if it says
-// nothing new. The result is what is stored, with its stamp and revision.
+// Register stores an instance with this edge as its owner, and returns it with stamp and revision.
+// It counts as a heartbeat, and writes nothing if nothing has changed. An operator's weight and the
+// fields that this version does not know are kept.
 //
-// An id that is live under another living edge is refused with *OwnedError, unless the
-// program that had it is gone: the instance is stale, this one has its address, or
-// Options.Gone says so.
-// The instance may also move when its owner is gone: without a lease, dead by
-// gossip, or the instance orphaned or failed. A weight that an operator has set and
-// fields that this version does not know are kept from what was stored before.
+// If another living edge owns the id, Register returns *OwnedError, unless the stored instance is
+// stale, failed or orphaned, has the same address, or has ended according to Options.Gone. An edge
+// is not living if it has no lease or gossip considers it dead.
 //
-// While etcd is away, a registration of an instance that this edge owns already is queued
-// and returned with revision 0. Any other registration is ErrUnavailable within Timing.Write.
+// If etcd does not answer within Timing.Write, the registration of an instance that this edge owns
+// is queued and returned with revision 0. Any other one fails with ErrUnavailable.
 func (r *Registry) Register(ctx context.Context, i federation.Instance, opts PutOptions) (federation.Instance, error) {
 	i.Owner, i.OrphanedAt, i.Stale = r.self, time.Time{}, false
 	i.Revision, i.Stamp, i.Registration, i.Fingerprint = 0, federation.Stamp{}, federation.Stamp{}, federation.Fingerprint{}
 	if err := i.Validate(); err != nil {
 		return federation.Instance{}, err
 	}
-	call, cancel := context.WithTimeout(ctx, r.timing.Write)
-	defer cancel()
-	var t tries
-	defer r.slots.release(&t)
-	err := r.lease.Wait(call)
-	var stored record
-	again := false // it says nothing new
-	if err != nil {
-		err = unavailable(ctx, "register "+i.String(), err)
-	} else {
-		stored, err = r.afterQueued(call, i.Key, &t, write{
-			action: "register", author: opts.Author, allow: opts.Allow, replaces: true,
-			decide: func(current record, living func(string) bool) (decision, error) {
-				d, err := r.decideRegister(call, i, opts, current, living)
-				again = errors.Is(err, errUnchanged)
-				return d, err
-			},
-		})
-	}
+	stored, unchanged, err := r.submit(ctx, i.Key, "register", opts, change{registered: &i})
 	switch {
-	case err == nil && again && r.refresh(i.Key):
-	case err == nil:
-		r.granted(stored.instance, nil)
-	case errors.Is(err, ErrUnavailable) && ctx.Err() == nil && opts.IfMatch == 0:
-		stored, err = r.later(i.Key, "register", opts, err, change{registered: &i}, &t)
-		if err != nil {
-			return federation.Instance{}, err
-		}
-		r.refresh(i.Key) // it is a heartbeat all the same
-		if !r.lease.Held() {
-			_ = r.relayOn(ctx, i.Key) // at an isolated edge, the registration is queued all the same
-		}
-	default:
+	case err != nil:
 		return federation.Instance{}, err
+	case stored.mod == 0: // queued, but still a heartbeat
+		r.refresh(i.Key)
+		if !r.lease.Held() {
+			_ = r.relayOn(ctx, i.Key) // an isolated edge has queued the registration too
+		}
+	case !unchanged || !r.refresh(i.Key):
+		r.granted(stored.instance, nil)
 	}
 	r.pending.setDropped(i.Key, nil)
 	return *stored.instance, nil
 }
 
-func (r *Registry) decideRegister(ctx context.Context, i federation.Instance, opts PutOptions, current record, living func(string) bool) (decision, error) {
-	if err := precondition(current, opts); err != nil {
-		return decision{}, err
-	}
+func (r *Registry) decideRegister(ctx context.Context, i federation.Instance, current record, living map[string]bool) (decision, error) {
 	if errors.Is(current.broken, federation.ErrSchema) {
 		return decision{}, fmt.Errorf("register %s: stored %w", i.Key, current.broken)
 	}
@@ -93,8 +64,8 @@ func (r *Registry) decideRegister(ctx context.Context, i federation.Instance, op
 		return decision{}, fmt.Errorf("register %s: %w", i.Key, err)
 	}
 	next := change{registered: &i}.apply(current)
-	// Some programs register in place of heartbeats: then the last write was the same registration.
-	// An instance that has lapsed is written, since it may be about to be removed.
+	// Some programs register instead of sending heartbeats: then the last write was the same registration.
+	// An instance whose TTL is over is written anyway, since it may be about to be removed.
 	if now := current.instance; now != nil && now.Revision != 0 && now.Owner == r.self && now.Stamp == now.Registration &&
 		sameState(now, next.instance) && !r.isLapsed(i.Key) {
 		return decision{}, errUnchanged
@@ -102,7 +73,7 @@ func (r *Registry) decideRegister(ctx context.Context, i federation.Instance, op
 	return decision{next: next, absent: absent}, nil
 }
 
-// keepUnknown joins the unknown fields stored with those that came.
+// keepUnknown merges the stored instance's unknown fields with those of i.
 func keepUnknown(stored *federation.Instance, i federation.Instance) map[string]json.RawMessage {
 	if stored == nil || len(stored.Unknown) == 0 {
 		return i.Unknown
@@ -123,77 +94,87 @@ func precondition(current record, opts PutOptions) error {
 	return fmt.Errorf("%w: found %s, wanted %d", ErrPreconditionFailed, found, opts.IfMatch)
 }
 
-// granted starts the TTL of an instance that this edge has just written. before is what it has
-// adopted, nil for a registration: the watch may have brought i already.
+// granted starts the TTL of an instance that this edge has just written. before is its state before
+// an adoption, nil for a registration. It is an argument because the view may have i already.
 func (r *Registry) granted(i, before *federation.Instance) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.view.instances[i.Key]
-	// The watch may already have brought a later write by somebody else.
+	// The watch may already have delivered a later write of another edge.
 	if known != nil && known.Revision > i.Revision || known == nil && r.view.Revision >= i.Revision {
 		return
 	}
 	r.view.beats[i.Key] = grant(i, before, time.Now())
 }
 
-// Deregister puts a tombstone in the instance's place. Any edge may: it is told
-// a key, not a claim to be it. ErrNotFound when nothing is registered. While
-// etcd is away, the removal of an instance that this edge owns is queued: the
-// instance stays registered and drains at this edge until etcd answers.
+// Deregister replaces an instance with a tombstone, whoever owns it, or returns ErrNotFound. If
+// etcd does not answer and this edge is the owner, the removal is queued, and the instance drains
+// at this edge meanwhile.
 func (r *Registry) Deregister(ctx context.Context, key federation.Key, opts PutOptions) (queued bool, err error) {
-	stored, err := r.change(ctx, key, "deregister", opts, change{removed: true})
+	stored, _, err := r.submit(ctx, key, "deregister", opts, change{removed: true})
 	return err == nil && stored.mod == 0, err
 }
 
-// Update changes an instance, whoever owns it, and returns it as stored; an update
-// that says nothing new writes nothing. ErrNotFound when nothing is registered. While
-// etcd is away, what this edge owns is queued, and changed at this edge at once.
+// Update changes an instance, whoever owns it, and returns it as stored, or returns ErrNotFound. It
+// writes nothing if nothing changes. If etcd does not answer and this edge is the owner, the update
+// is queued, and takes effect at this edge at once.
 func (r *Registry) Update(ctx context.Context, key federation.Key, update federation.InstanceUpdate, opts PutOptions) (federation.Instance, error) {
 	if err := update.Validate(); err != nil {
 		return federation.Instance{}, err
 	}
-	stored, err := r.change(ctx, key, update.String(), opts, change{update: update})
+	stored, _, err := r.submit(ctx, key, update.String(), opts, change{update: update})
 	if err != nil {
 		return federation.Instance{}, err
 	}
 	return *stored.instance, nil
 }
 
-// change writes what a change makes of the registered instance.
-func (r *Registry) change(ctx context.Context, key federation.Key, action string, opts PutOptions, c change) (record, error) {
+// submit writes a client's change. If etcd does not answer it queues the change, and the returned
+// record has mod 0. unchanged says that etcd needed no write.
+func (r *Registry) submit(ctx context.Context, key federation.Key, action string, opts PutOptions, c change) (stored record, unchanged bool, err error) {
 	call, cancel := context.WithTimeout(ctx, r.timing.Write)
 	defer cancel()
 	var t tries
 	defer r.slots.release(&t)
-	stored, err := r.afterQueued(call, key, &t, write{
-		action: action, author: opts.Author, allow: opts.Allow,
-		decide: func(current record, _ func(string) bool) (decision, error) {
-			if err := precondition(current, opts); err != nil {
-				return decision{}, err
+	w := write{action: action, author: opts.Author, allow: opts.Allow, replaces: c.registered != nil}
+	w.decide = func(current record, living map[string]bool) (d decision, err error) {
+		switch err = precondition(current, opts); {
+		case err != nil:
+		case c.registered != nil:
+			d, err = r.decideRegister(call, *c.registered, current, living)
+		case current.instance == nil:
+			err = fmt.Errorf("%s %s: %w", action, key, ErrNotFound)
+		default:
+			if d.next = c.apply(current); sameState(current.instance, d.next.instance) {
+				err = errUnchanged
 			}
-			if current.instance == nil {
-				return decision{}, fmt.Errorf("%s %s: %w", action, key, ErrNotFound)
-			}
-			next := c.apply(current)
-			if sameState(current.instance, next.instance) {
-				return decision{}, errUnchanged
-			}
-			return decision{next: next}, nil
-		},
-	})
-	switch {
-	case err == nil:
-		if stored.tomb != nil {
-			r.disown(key, stored.mod)
 		}
-		return stored, nil
-	case errors.Is(err, ErrUnavailable) && ctx.Err() == nil && opts.IfMatch == 0:
-		return r.later(key, action, opts, err, c, &t)
+		unchanged = errors.Is(err, errUnchanged)
+		return d, err
 	}
-	return record{}, err
+	if c.registered != nil { // without the lease, other edges would see an instance without an owner
+		err = r.waitForLease(call, action, key)
+	}
+	if err == nil {
+		stored, err = r.afterQueued(call, key, &t, w)
+	}
+	switch {
+	case err == nil && stored.tomb != nil:
+		r.disown(key, stored.mod)
+	case errors.Is(err, ErrUnavailable) && ctx.Err() == nil && opts.IfMatch == 0:
+		stored, err = r.later(key, action, opts, err, c, &t)
+	}
+	return stored, unchanged, err
 }
 
-// disown forgets the heartbeat of an instance that ended at a revision.
+func (r *Registry) waitForLease(ctx context.Context, action string, key federation.Key) error {
+	if err := r.lease.Wait(ctx); err != nil {
+		return unavailable(ctx, action+" "+key.String(), err)
+	}
+	return nil
+}
+
+// disown stops tracking the heartbeats of an instance that was removed at a revision.
 func (r *Registry) disown(key federation.Key, revision int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

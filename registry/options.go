@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,23 +15,19 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Sink takes the registered instances. Replace and Apply are called by one
-// goroutine at a time, in the order of etcd's revisions. A [federation.Catalog]
-// is one.
+// Sink receives the registered instances. Replace and Apply are called by one goroutine at a time,
+// in the order of etcd's revisions.
 type Sink interface {
-	// Replace brings everything that exists at a revision; what is not among
-	// it is gone.
+	// Replace replaces all instances with those of a revision.
 	Replace(all []*federation.Instance, revision int64)
-	// Apply brings what changed up to a revision. It is also called without
-	// changes, when etcd's event was about no instance.
+	// Apply applies the changes up to a revision. There may be none.
 	Apply(changes []federation.Change, revision int64)
-	// Anticipate brings an instance with an update that waits for etcd, from any
-	// goroutine. It holds until the instance has another revision than this.
+	// Anticipate applies a queued update until the instance has another revision. Any goroutine may
+	// call it.
 	Anticipate(i *federation.Instance)
 }
 
-// EdgeSink takes the registered edges, this one included, from the same
-// goroutine as [Sink].
+// EdgeSink receives the registered edges, including this one, from the same goroutine as [Sink].
 type EdgeSink interface {
 	PutEdge(edge federation.Edge)
 	RemoveEdge(id string)
@@ -44,48 +41,43 @@ var (
 // Options configure a [Registry].
 type Options struct {
 	Client *clientv3.Client // see etcd.Connect; the caller closes it after Run
-	// Prefix goes before every key: "/grayfed". Federations that share an
-	// etcd differ in it.
+	// Prefix begins every key, such as "/grayfed". Federations that share an etcd need different ones.
 	Prefix string
 	// Self is this edge: id, locality, incarnation and addresses.
 	Self federation.Edge
-	// PreviousIncarnations are incarnations of earlier processes of this edge that are known
-	// to have ended: their lease is replaced at once, not waited for.
+	// PreviousIncarnations are this edge's processes that are known to have ended. Their lease is
+	// replaced without waiting for it.
 	PreviousIncarnations []uint64
 	Clock                *federation.Clock
 	Sink                 Sink
 	Edges                EdgeSink
 	Log                  *slog.Logger
-	// Changes gets a line for each change that somebody has asked for, with who that was; nil:
-	// none. It outlasts the history in etcd.
+	// Changes logs each change that a client has asked for, with its author. It may be nil.
 	Changes *slog.Logger
-	// Probe reports whether the instance answers this edge. It is asked
-	// before an instance whose owner is gone is adopted unasked, and about
-	// instances without heartbeats that are to be kept. Without it, adoption
-	// waits for a heartbeat or a registration. It must obey ctx.
+	// Probe reports whether an instance answers this edge. It is called before the sweep adopts an
+	// instance, and for silent instances that may be kept. If it is nil, only a heartbeat or a
+	// registration leads to an adoption. It must obey ctx.
 	Probe func(ctx context.Context, i *federation.Instance) bool
-	// Gone reports whether surely nothing listens at the instance's address any more. It is
-	// asked before another program takes its id from a living owner; without it, that has
-	// to wait until the instance has expired. It must obey ctx.
+	// Gone reports whether certainly nothing listens at an instance's address. Then another program may
+	// take its id from a living owner. If Gone is nil, that program waits until the instance expires.
+	// It must obey ctx.
 	Gone func(ctx context.Context, i *federation.Instance) bool
-	// OnEvent is told what became of instances, from several goroutines. It
-	// must not block.
+	// OnEvent receives the events, from several goroutines. It must not block.
 	OnEvent func(Event)
 	// CachePath is the file of the last good snapshot; "": none is kept.
 	CachePath string
 	// QueuePath is the file of the writes that wait for etcd; "": they are lost when the
 	// process ends.
 	QueuePath string
-	// OrphanTTL is how long an instance without an owner stays; 24 h when 0.
+	// OrphanTTL is how long an instance without an owner is kept. Defaults to 24 h.
 	OrphanTTL time.Duration
 	// CompactionRetention is how much of etcd's history is kept at least; older
 	// revisions are removed, and an etcd whose database is full is repaired. 0 leaves
 	// both to others.
 	CompactionRetention time.Duration
-	// Now is the wall clock, by which all edges know how long an instance has
-	// been an orphan; nil: time.Now.
+	// Now is the wall clock that measures how long an instance has been orphaned. Defaults to time.Now.
 	Now func() time.Time
-	// Registerer takes the metrics; nil: none are published.
+	// Registerer receives the metrics; nil: none are published.
 	Registerer prometheus.Registerer
 	// Timing is for tests and unusual networks; zero fields get defaults.
 	Timing Timing
@@ -93,92 +85,72 @@ type Options struct {
 
 // Timing holds the intervals of a [Registry].
 type Timing struct {
-	// EdgeLease is the TTL of the edge's lease, in whole seconds: how long a
-	// dead edge counts as alive here. 5 s; etcd's own minimum (1.5 election
-	// timeouts) applies. It is renewed three times in that time.
+	// EdgeLease is the TTL of the edge's lease in whole seconds: how long a dead edge counts as alive.
+	// Defaults to 5 s. etcd raises it to at least 1.5 election timeouts.
 	EdgeLease time.Duration
-	// Write bounds one registration, heartbeat, drain or delete. 2 s.
+	// Write limits one registration, heartbeat, update or removal. Defaults to 2 s.
 	Write time.Duration
-	// Progress is how often etcd is asked how far it is; a view that got no
-	// answer for three of them is stale. 1 s.
+	// Progress is how often etcd is asked for its revision. After three intervals without an answer the
+	// view is stale. Defaults to 1 s.
 	Progress time.Duration
-	// AdoptGrace is how long an edge must be gone before its instances are
-	// adopted unasked: a restart is shorter. 1 s.
+	// AdoptGrace is how long an edge must be gone before the sweep adopts its instances. Defaults to 1
+	// s, which is longer than a restart.
 	AdoptGrace time.Duration
-	// AdoptTier is how much longer edges of the region wait while an edge of
-	// the instance's zone lives; after twice as long it is marked orphaned. 3 s.
+	// AdoptTier is how long edges of the region leave an instance to a living edge of its zone. After
+	// twice as long it is marked as orphaned. Defaults to 3 s.
 	AdoptTier time.Duration
-	// OrphanProbe is how often an orphan is tried again. 10 s.
+	// OrphanProbe is how often an orphan is probed. Defaults to 10 s.
 	OrphanProbe time.Duration
-	// StaleProbe is how often a stale instance is probed, to remove it when it has not
-	// answered ten times. 1 min.
+	// StaleProbe is how often a stale instance is probed. Defaults to 1 min.
 	StaleProbe time.Duration
-	// ReplayAge is how old a write that was queued while etcd was away may
-	// be when it is replayed. 24 h. Tombstones live twice as long.
+	// ReplayAge is the age at which a queued write is dropped. Defaults to 24 h. Tombstones and
+	// receipts last twice as long.
 	ReplayAge time.Duration
-	// Space is how often etcd is asked whether its database is full. 10 s.
+	// Space is how often etcd is asked whether its database is full. Defaults to 10 s.
 	Space time.Duration
-	// SpaceTurn is how long the repair of a full database is left to one edge, before it is the
-	// next one's turn. 5 min.
+	// SpaceTurn is how long one edge tries to repair a full database before the next one does. Defaults
+	// to 5 min.
 	SpaceTurn time.Duration
-	// CacheAfter is how long etcd may take to begin answering at start
-	// before the cached snapshot is used. 1 s.
+	// CacheAfter is how long a starting edge waits for etcd before it uses the cache. Defaults to 1 s.
 	CacheAfter time.Duration
-	// CacheEvery bounds how often the snapshot is written to disk. 30 s.
+	// CacheEvery is how often a changed view is written to the cache. Defaults to 30 s.
 	CacheEvery time.Duration
-	// Save is how long the answer of a queued write waits for the disk. 1 s.
+	// Save is how long the answer to a queued write waits for the disk. Defaults to 1 s.
 	Save time.Duration
-	// BackoffMax bounds the jittered wait between tries to reach etcd. 2 s.
+	// BackoffMax limits the delay between attempts to reach etcd. Defaults to 2 s.
 	BackoffMax time.Duration
 }
 
-func (t Timing) withDefaults() Timing {
-	for _, d := range []struct {
-		field *time.Duration
-		value time.Duration
-	}{
-		{&t.EdgeLease, 5 * time.Second},
-		{&t.Write, 2 * time.Second},
-		{&t.Progress, time.Second},
-		{&t.AdoptGrace, time.Second},
-		{&t.AdoptTier, 3 * time.Second},
-		{&t.OrphanProbe, 10 * time.Second},
-		{&t.StaleProbe, time.Minute},
-		{&t.ReplayAge, 24 * time.Hour},
-		{&t.Space, 10 * time.Second},
-		{&t.SpaceTurn, 5 * time.Minute},
-		{&t.CacheAfter, time.Second},
-		{&t.CacheEvery, 30 * time.Second},
-		{&t.Save, time.Second},
-		{&t.BackoffMax, 2 * time.Second},
-	} {
-		if *d.field == 0 {
-			*d.field = d.value
-		}
-	}
-	return t
-}
-
-func (o Options) withDefaults() Options {
-	if o.OrphanTTL == 0 {
-		o.OrphanTTL = 24 * time.Hour
-	}
+// complete fills in the defaults and validates the options.
+func (o *Options) complete() error {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	if o.Changes == nil {
-		o.Changes = slog.New(slog.DiscardHandler)
-	}
-	o.Timing = o.Timing.withDefaults()
-	return o
-}
-
-func (o Options) validate() error {
+	discard := slog.New(slog.DiscardHandler)
+	o.Log, o.Changes = cmp.Or(o.Log, discard), cmp.Or(o.Changes, discard)
 	var wrong []error
 	bad := func(format string, args ...any) { wrong = append(wrong, fmt.Errorf(format, args...)) }
+	duration := func(name string, d *time.Duration, fallback time.Duration) {
+		if *d = cmp.Or(*d, fallback); *d < 0 {
+			bad("%s %s: allowed more than 0", name, *d)
+		}
+	}
+	duration("orphan TTL", &o.OrphanTTL, 24*time.Hour)
+	duration("compaction retention", &o.CompactionRetention, 0)
+	duration("edge lease", &o.Timing.EdgeLease, 5*time.Second)
+	duration("write", &o.Timing.Write, 2*time.Second)
+	duration("progress", &o.Timing.Progress, time.Second)
+	duration("adopt grace", &o.Timing.AdoptGrace, time.Second)
+	duration("adopt tier", &o.Timing.AdoptTier, 3*time.Second)
+	duration("orphan probe", &o.Timing.OrphanProbe, 10*time.Second)
+	duration("stale probe", &o.Timing.StaleProbe, time.Minute)
+	duration("replay age", &o.Timing.ReplayAge, 24*time.Hour)
+	duration("space", &o.Timing.Space, 10*time.Second)
+	duration("space turn", &o.Timing.SpaceTurn, 5*time.Minute)
+	duration("cache after", &o.Timing.CacheAfter, time.Second)
+	duration("cache every", &o.Timing.CacheEvery, 30*time.Second)
+	duration("save", &o.Timing.Save, time.Second)
+	duration("backoff", &o.Timing.BackoffMax, 2*time.Second)
 	if o.Client == nil || o.Clock == nil || o.Sink == nil || o.Edges == nil {
 		bad("client, clock and sinks are required")
 	}
@@ -194,21 +166,5 @@ func (o Options) validate() error {
 	if lease := o.Timing.EdgeLease; lease < time.Second || lease%time.Second != 0 {
 		bad("edge lease %s: allowed whole seconds", lease)
 	}
-	for name, d := range map[string]time.Duration{
-		"write": o.Timing.Write, "progress": o.Timing.Progress, "adopt grace": o.Timing.AdoptGrace, "adopt tier": o.Timing.AdoptTier,
-		"orphan probe": o.Timing.OrphanProbe, "stale probe": o.Timing.StaleProbe, "replay age": o.Timing.ReplayAge,
-		"space": o.Timing.Space, "space turn": o.Timing.SpaceTurn,
-		"cache after": o.Timing.CacheAfter, "cache every": o.Timing.CacheEvery, "save": o.Timing.Save, "backoff": o.Timing.BackoffMax,
-	} {
-		if d < 0 {
-			bad("%s %s: allowed more than 0", name, d)
-		}
-	}
-	if o.OrphanTTL < 0 || o.CompactionRetention < 0 {
-		bad("orphan TTL %s, compaction retention %s: allowed more than 0", o.OrphanTTL, o.CompactionRetention)
-	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("registry options: %w", errors.Join(wrong...))
-	}
-	return nil
+	return errors.Join(wrong...)
 }

@@ -11,32 +11,32 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// maxQueued bounds how many writes wait for etcd. One more is refused and counted; who asked tries
-// again. A service may have as many as are free, so that one alone takes half of them at most.
+// maxQueued limits the writes that wait for etcd. Further ones are rejected and counted, and
+// clients retry. A service may have as many as are still free, so one service gets half at most.
 const maxQueued = 10_000
 
 // queuedWrite is a write that was accepted while etcd did not answer.
 type queuedWrite struct {
 	key    federation.Key
 	stamp  federation.Stamp // of when it was accepted
-	taken  time.Time        // wall clock: the other stands still while the machine sleeps
+	taken  time.Time        // wall clock: the monotonic one stops during a suspend
 	action string
 	author string
 	change change
-	seen   *federation.Instance // what its writer saw at the key; nil: nothing
-	next   record               // what its writer was told that the key will hold
+	seen   *federation.Instance // the instance when the write was accepted, or nil
+	next   record               // the record that the client was promised
 	tries  tries
 	line   []byte        // of the file
-	turn   chan struct{} // 1-buffered: held by the one who replays it
-	closed bool          // queue's mu; a try of it is in progress or lost, so no change can be added
+	turn   chan struct{} // 1-buffered: held during a replay
+	closed bool          // queue's mu; an attempt is in flight or unanswered, so nothing can be merged
 }
 
-// replayQueue holds the writes of each key in their order. Changes are added to the last
-// write as long as it has not been tried, so there are hardly ever more than two.
+// replayQueue holds each key's writes in order. A change is merged into the last write unless that
+// has been attempted, so a key rarely has more than two.
 type replayQueue struct {
 	kick    chan struct{} // 1-buffered: something was queued
 	changed chan struct{} // 1-buffered: there are lines to write
-	atRisk  atomic.Bool   // the disk did not take the last change, and that was logged
+	atRisk  atomic.Bool   // the last change is not on disk, and that was logged
 
 	mu       sync.Mutex
 	writes   map[federation.Key][]*queuedWrite       // mu
@@ -85,9 +85,8 @@ func last(writes []*queuedWrite) *queuedWrite {
 	return writes[len(writes)-1]
 }
 
-// add queues a write behind the one that its writer saw, nil for none, or makes one of the
-// two. Then the write has the slot of t or that of the other one. It reports false when
-// another one came in between.
+// add queues w, which takes over t, or merges it into behind. behind is the key's newest write as
+// the caller saw it, or nil. add reports false if that is no longer the newest.
 func (q *replayQueue) add(behind, w *queuedWrite, t *tries) (bool, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -120,7 +119,7 @@ func (q *replayQueue) add(behind, w *queuedWrite, t *tries) (bool, error) {
 	return true, nil
 }
 
-// addCount counts writes of a key that are queued, or decided. Held under mu.
+// addCount adjusts the numbers of queued writes. The caller holds mu.
 func (q *replayQueue) addCount(key federation.Key, by int) {
 	q.count += by
 	if q.services[key.Service] += by; q.services[key.Service] == 0 {
@@ -139,7 +138,7 @@ func (q *replayQueue) begin(w *queuedWrite) bool {
 	return true
 }
 
-// end takes a write out that is decided. Any other one waits on.
+// end ends a replay, and removes the write if it is decided.
 func (q *replayQueue) end(w *queuedWrite, decided bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -156,8 +155,8 @@ func (q *replayQueue) end(w *queuedWrite, decided bool) {
 	q.log(fmt.Appendf(nil, "{\"id\":%d}\n", w.tries.id))
 }
 
-// setDropped notes the last registration of an instance if it was dropped; nil: it was not.
-// Then its program has to register again: etcd does not hold what it says of itself.
+// setDropped records that an instance's last registration was dropped, so that its program is asked
+// to register again. nil clears that.
 func (q *replayQueue) setDropped(key federation.Key, registered *federation.Instance) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -174,15 +173,15 @@ func (q *replayQueue) setDropped(key federation.Key, registered *federation.Inst
 func (q *replayQueue) hasDropped(key federation.Key, stored *federation.Instance) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	said := q.dropped[key]
-	if said != nil && stored != nil && sameContent(said, stored) {
+	registered := q.dropped[key]
+	if registered != nil && stored != nil && sameContent(registered, stored) {
 		delete(q.dropped, key)
-		said = nil
+		registered = nil
 	}
-	return said != nil
+	return registered != nil
 }
 
-// inOrder returns what waits, in the order of its stamps.
+// inOrder returns the queued writes, sorted by stamp.
 func (q *replayQueue) inOrder() []*queuedWrite {
 	q.mu.Lock()
 	all := make([]*queuedWrite, 0, q.count)

@@ -73,7 +73,7 @@ func TestQueueIsBounded(t *testing.T) {
 }
 
 // Whoever may change one service, or a few, cannot keep others from draining or removing instances
-// while etcd is away.
+// while etcd is down.
 func TestQueueHasRoomForOtherServices(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "queue.json")
@@ -116,7 +116,7 @@ func TestQueueHasRoomForOtherServices(t *testing.T) {
 	}
 }
 
-// Who drains or deregisters while etcd is away wants no more requests now.
+// Who drains or deregisters while etcd is down wants no more requests now.
 func TestQueuedDrainTakesEffectAtOnce(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

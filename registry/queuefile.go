@@ -19,8 +19,8 @@ import (
 // maxSlot is above every slot that a queued write can have.
 const maxSlot = 1 << 20
 
-// queuedLine is a line of the queue's file: a queued write, or the id alone of one that is
-// decided. A line takes the place of earlier ones with the same id.
+// queuedLine is a line of the queue's file: a queued write, or only the id of a decided one. It
+// replaces earlier lines with the same id.
 type queuedLine struct {
 	ID         uint64                    `json:"id"`
 	Slot       uint64                    `json:"slot,omitempty"`
@@ -43,11 +43,12 @@ func (w *queuedWrite) encode() ([]byte, error) {
 	return append(line, '\n'), err
 }
 
-// decodeQueued reads a line. An earlier process may have made the write: its slot tells.
+// decodeQueued decodes a line. The write counts as unanswered, since the previous process may have
+// sent it.
 func decodeQueued(line []byte) (*queuedWrite, error) {
 	var l queuedLine
 	d := json.NewDecoder(bytes.NewReader(line))
-	d.DisallowUnknownFields() // a newer version's may change what the others mean
+	d.DisallowUnknownFields() // a newer version's fields may change the meaning of the others
 	if err := d.Decode(&l); err != nil {
 		return nil, err
 	}
@@ -73,8 +74,8 @@ func decodeQueued(line []byte) (*queuedWrite, error) {
 	return w, nil
 }
 
-// load queues what an earlier process had queued and not decided. It returns how many
-// lines could not be read, and why the last of them.
+// load queues the undecided writes of the previous process. It returns the number of unreadable
+// lines and the last error.
 func (q *replayQueue) load(path string) (unreadable int, err error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -83,7 +84,7 @@ func (q *replayQueue) load(path string) (unreadable int, err error) {
 	found := make(map[uint64]*queuedWrite)
 	for line := range bytes.Lines(data) {
 		if !bytes.HasSuffix(line, []byte("\n")) {
-			break // torn by the end of the process: nobody was told that it is queued
+			break // cut off by a crash, before the client got an answer
 		}
 		w, wrong := decodeQueued(line)
 		switch {
@@ -106,7 +107,7 @@ func (q *replayQueue) load(path string) (unreadable int, err error) {
 	return unreadable, err
 }
 
-// log hands a line to keepQueue. Held under mu.
+// log passes a line to saveQueueLoop. The caller holds mu.
 func (q *replayQueue) log(line []byte) {
 	if len(q.lines) == 0 {
 		q.saved = make(chan struct{})
@@ -117,9 +118,8 @@ func (q *replayQueue) log(line []byte) {
 	wait.Wake(q.changed)
 }
 
-// unsaved returns the lines to write and, if there are any, what to close then. When the
-// file is to be replaced, too many lines wait or nothing is queued any more, whole is true
-// and the lines are those of the whole queue.
+// unsaved returns the lines to write and, if something changed, a channel to close afterwards. It
+// returns the whole queue if replace is set, too many lines wait, or the queue is empty.
 func (q *replayQueue) unsaved(replace bool) (lines [][]byte, whole bool, saved chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -139,16 +139,15 @@ func (q *replayQueue) unsaved(replace bool) (lines [][]byte, whole bool, saved c
 	return lines, true, saved
 }
 
-// keepQueue writes what changes in the queue to its file. One sync serves all changes that
-// wait at that moment.
+// keepQueue writes the queue's changes to its file. All changes that are waiting share one sync.
 func (r *Registry) keepQueue(ctx context.Context) {
 	file := disk.Journal{Path: r.opts.QueuePath}
 	defer file.Close()
-	var again <-chan time.Time // set while the disk takes nothing
-	for going := true; going; {
+	var again <-chan time.Time // set after a failed write
+	for running := true; running; {
 		select {
 		case <-ctx.Done():
-			going = false
+			running = false
 		case <-r.pending.changed:
 		case <-again:
 		}
@@ -169,8 +168,8 @@ func (r *Registry) keepQueue(ctx context.Context) {
 	}
 }
 
-// awaitSaved waits until all changes of the queue are on disk. It does not wait long for a
-// disk that stands still, and not at all after that was logged.
+// awaitSaved waits up to Timing.Save until all changes of the queue are on disk. It does not wait
+// while the disk is known to fail.
 func (r *Registry) awaitSaved() {
 	r.pending.mu.Lock()
 	saved := r.pending.saved
@@ -178,17 +177,15 @@ func (r *Registry) awaitSaved() {
 	if r.pending.atRisk.Load() {
 		return
 	}
-	patience := time.NewTimer(r.timing.Save)
-	defer patience.Stop()
 	select {
 	case <-saved:
-	case <-patience.C:
+	case <-time.After(r.timing.Save):
 		r.warnAtRisk(fmt.Errorf("the disk has not answered for %s", r.timing.Save))
 	}
 }
 
 func (r *Registry) warnAtRisk(err error) {
 	if !r.pending.atRisk.Swap(true) {
-		r.log.Warn("writes that wait for etcd are not on disk: they are lost if this edge ends first", "path", r.opts.QueuePath, "error", err)
+		r.log.Warn("writes that wait for etcd are not on disk: they are lost if this edge stops first", "path", r.opts.QueuePath, "error", err)
 	}
 }

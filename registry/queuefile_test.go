@@ -222,7 +222,7 @@ func TestQueueFileThatIsDamaged(t *testing.T) {
 	}
 }
 
-// Programs register again and again while etcd is away.
+// Programs register again and again while etcd is down.
 func TestQueueFileStaysShort(t *testing.T) {
 	t.Parallel()
 	q, file := filledQueue(t, 2)

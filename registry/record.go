@@ -10,8 +10,8 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// record is what one instance key holds: an instance, a tombstone, something
-// this program cannot read, or, with mod 0, nothing.
+// record is the content of an instance's key: an instance, a tombstone, an unreadable value, or
+// nothing (mod is 0).
 type record struct {
 	instance *federation.Instance
 	tomb     *tombstone
@@ -19,7 +19,7 @@ type record struct {
 	mod      int64 // ModRevision
 }
 
-// stamp is the order of the write that made the record.
+// stamp returns the stamp of the write that made the record.
 func (r record) stamp() federation.Stamp {
 	switch {
 	case r.instance != nil:
@@ -48,16 +48,15 @@ func (r record) withStamp(stamp federation.Stamp) record {
 	return r
 }
 
-// tombstone stands in the place of a deleted instance, on a lease that lasts
-// longer than any replay is accepted, so that no fact from before the delete
+// tombstone replaces a removed instance. Its lease outlasts every queued write, so that no replay
 // can bring the instance back.
 type tombstone struct {
 	federation.Key
 	Stamp  federation.Stamp `json:"stamp"`
 	Reason EventKind        `json:"reason"`
-	Owner  string           `json:"owner,omitempty"` // the last
+	Owner  string           `json:"owner,omitempty"` // the last one
 	At     time.Time        `json:"at"`              // for people
-	// Weight is what an operator has set. It holds if the instance registers again.
+	// Weight is the operator's weight, which applies if the instance registers again.
 	Weight *int `json:"weight,omitempty"`
 }
 
@@ -79,9 +78,8 @@ func (r record) encode(by federation.Attribution) ([]byte, error) {
 
 var tombstoneMark = []byte(`"tombstone"`)
 
-// decodeRecord reads the value stored under an instance's key. What cannot be
-// read is a broken record, never an error: one bad value must not stop the
-// others.
+// decodeRecord decodes the value of an instance's key. An unreadable value is a broken record and
+// no error, because it must not stop the others.
 func decodeRecord(name string, key federation.Key, value []byte, mod int64) record {
 	if bytes.Contains(value, tombstoneMark) {
 		var stored storedTombstone
@@ -94,7 +92,7 @@ func decodeRecord(name string, key federation.Key, value []byte, mod int64) reco
 		return record{broken: err, mod: mod}
 	}
 	if i.Key != key {
-		return record{broken: fmt.Errorf("value of %s speaks of %s", key, federation.Quote(i.String())), mod: mod}
+		return record{broken: fmt.Errorf("key of %s holds the instance %s", key, federation.Quote(i.String())), mod: mod}
 	}
 	if err := i.Validate(); err != nil {
 		return record{broken: err, mod: mod}
@@ -112,7 +110,7 @@ func decodeTombstone(key federation.Key, stored storedTombstone, mod int64) reco
 	case stored.Schema > federation.Schema:
 		return record{broken: fmt.Errorf("tombstone: %w", federation.ErrSchema), mod: mod}
 	case stored.Schema < 1 || stored.Tombstone.Key != key || stored.Tombstone.Stamp.IsZero():
-		return record{broken: errors.New("ill-formed tombstone"), mod: mod}
+		return record{broken: errors.New("malformed tombstone"), mod: mod}
 	}
 	return record{tomb: stored.Tombstone, mod: mod}
 }
@@ -124,7 +122,7 @@ type storedEdge struct {
 }
 
 func encodeEdge(e federation.Edge) ([]byte, error) {
-	// What gossip says is not a fact of the registry.
+	// These fields come from gossip and are not stored.
 	e.Status, e.Revision, e.Clock, e.Digest, e.Config = federation.EdgeUnknown, 0, 0, "", ""
 	data, err := json.Marshal(storedEdge{Schema: federation.Schema, Edge: e})
 	if err != nil {
@@ -142,7 +140,7 @@ func decodeEdge(id string, value []byte) (federation.Edge, error) {
 	case stored.Schema > federation.Schema:
 		return federation.Edge{}, fmt.Errorf("decode edge: %w", federation.ErrSchema)
 	case stored.Schema < 1 || stored.ID != id || !federation.ValidName(id) || !federation.ValidName(stored.Zone):
-		return federation.Edge{}, errors.New("decode edge: id, zone or schema version ill-formed")
+		return federation.Edge{}, errors.New("decode edge: id, zone or schema version is invalid")
 	}
 	e := stored.Edge
 	e.Status, e.Revision, e.Clock, e.Digest, e.Config = federation.EdgeUnknown, 0, 0, "", ""

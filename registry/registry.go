@@ -1,12 +1,10 @@
-// Package registry keeps the facts that must not be lost in etcd: which
-// instances exist and which edges. Only an edge's own key hangs on a lease, so
-// the death of an edge deletes no instance: another edge adopts what it owned.
-// The owner keeps heartbeats in memory and removes what lapsed.
+// Package registry keeps in etcd which instances and edges exist. Each instance has an owner: the
+// edge that tracks its heartbeats in memory and removes it when they stop. Only an edge's own key
+// depends on the edge's lease, so its death deletes no instance. Other edges adopt them.
 //
-// Writes are compare-and-swap on etcd's ModRevision, so the writes of one key
-// have one order, and each edge follows them with a list and a watch that
-// leave no gap. While etcd is away an edge goes on with the last view, says how
-// stale that is, takes heartbeats, and queues writes to what it owns, on disk.
+// Writes are compare-and-swap on etcd's ModRevision, so the writes of a key have one order. Each
+// edge follows them with a list and a watch that leave no gap. While etcd is down, an edge keeps
+// its last view, accepts heartbeats, and queues writes to its own instances on disk.
 package registry
 
 import (
@@ -25,8 +23,7 @@ import (
 	"github.com/grayfed/grayfed/registry/etcd"
 )
 
-// Registry is this edge's part in the registry. Its methods are safe for
-// concurrent use; writes need Run to be running.
+// Registry is one edge's access to the registry. It is safe for concurrent use. Writes need Run.
 type Registry struct {
 	opts   Options
 	timing Timing
@@ -48,27 +45,26 @@ type Registry struct {
 	slots       receiptSlots
 	reads       chan struct{} // bounds reads on behalf of heartbeats
 	relayed     chan federation.Key
-	refused     chan federation.Key // heartbeats of instances that another edge owns
+	rejected    chan federation.Key // heartbeats of instances that another edge owns
 
 	ready     chan struct{} // closed when the sink has a first snapshot
 	markReady func()
 	sweepKick chan struct{} // 1-buffered
 	lostKick  chan struct{} // 1-buffered: etcd has lost instances
 	pending   replayQueue
-	state     freshness
 	counters  counters
 
-	names intern // of the last list and what the watch brought since; follow's
+	names intern // since the last list; only follow uses it
 
-	mu   sync.Mutex
-	view view // mu
+	mu    sync.Mutex
+	view  view      // mu
+	state freshness // mu
 }
 
 // New checks the options and returns a registry that does nothing before Run.
 func New(opts Options) (*Registry, error) {
-	opts = opts.withDefaults()
-	if err := opts.validate(); err != nil {
-		return nil, err
+	if err := opts.complete(); err != nil {
+		return nil, fmt.Errorf("registry options: %w", err)
 	}
 	r := &Registry{
 		opts:        opts,
@@ -79,7 +75,7 @@ func New(opts Options) (*Registry, error) {
 		log:         opts.Log,
 		reads:       make(chan struct{}, 16),
 		relayed:     make(chan federation.Key, relayedQueue),
-		refused:     make(chan federation.Key, relayedQueue),
+		rejected:    make(chan federation.Key, relayedQueue),
 		ready:       make(chan struct{}),
 		sweepKick:   make(chan struct{}, 1),
 		lostKick:    make(chan struct{}, 1),
@@ -91,8 +87,7 @@ func New(opts Options) (*Registry, error) {
 	r.watched = etcd.Range{Client: r.client, From: r.keys.edges, End: r.keys.end, Timeout: r.timing.Write, Progress: r.timing.Progress}
 	r.compactor = etcd.Compactor{Client: r.client, Log: r.log, Mark: r.keys.mark, Retention: opts.CompactionRetention, Timeout: r.timing.Write}
 	r.pending.init()
-	// A tombstone or receipt outlives any replay twice over: the clock that ages a
-	// queued write and etcd's need not agree.
+	// Twice the replay age, because this edge's clock and etcd's may differ.
 	r.expiry = etcd.SharedLease{Client: r.client, TTL: 2 * r.timing.ReplayAge}
 	if unreadable, err := r.pending.load(opts.QueuePath); err != nil {
 		r.log.Warn("writes that an earlier process queued for etcd cannot be read", "path", opts.QueuePath, "lost", unreadable, "error", err)
@@ -104,30 +99,27 @@ func New(opts Options) (*Registry, error) {
 	return r, nil
 }
 
-// Ready is closed when the sink has its first full snapshot, from etcd or from
-// the cache.
+// Ready returns a channel that is closed when the sink has its first snapshot, from etcd or the
+// cache.
 func (r *Registry) Ready() <-chan struct{} { return r.ready }
 
-// SetForward says how a heartbeat reaches the living owner of an instance.
+// SetForward sets the function that sends a heartbeat to an instance's owner.
 func (r *Registry) SetForward(forward func(ctx context.Context, owner string, key federation.Key) error) {
 	r.forward.Store(&forward)
 }
 
-// SetForwardRejected says how the living owner of an instance learns that a heartbeat of it
-// was refused here.
+// SetForwardRejected sets the function that notifies an instance's owner of a rejected heartbeat.
 func (r *Registry) SetForwardRejected(forward func(ctx context.Context, owner string, key federation.Key) error) {
 	r.forwardRefused.Store(&forward)
 }
 
-// SetEdgeAlive adds gossip's view of who is alive to that of the leases: with
-// it, an instance whose owner is dead by gossip can be registered or send its
-// heartbeat elsewhere before the owner's lease has ended.
+// SetEdgeAlive sets the function that reports whether gossip considers an edge alive. The instances
+// of a dead edge can then move to another one before its lease expires.
 func (r *Registry) SetEdgeAlive(alive func(id string) bool) { r.edgeAlive.Store(&alive) }
 
-// Run holds the edge's lease, follows etcd into the sink, removes what lapsed
-// and adopts what lost its owner, until ctx ends or another living edge has
-// this one's id (ErrDuplicateEdge). It ends the lease on its way out, so that
-// siblings take over at once. An etcd that is away is not an error.
+// Run holds the edge's lease, follows etcd, and expires and adopts instances, until ctx ends. It
+// then revokes the lease, so that other edges take over at once. It returns ErrDuplicateEdge if
+// another living edge has this one's id. An outage of etcd is no error.
 func (r *Registry) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -161,122 +153,87 @@ func (r *Registry) MemberURLs(ctx context.Context) ([]string, error) {
 	return urls, nil
 }
 
-// Status says how far and how fresh this edge's view is.
+// instance returns an instance of the view, or nil.
+func (r *Registry) instance(key federation.Key) *federation.Instance {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.view.instances[key]
+}
+
+// Status describes this edge's view of the registry.
 type Status struct {
-	// Synced: the sink had a full snapshot from etcd.
-	Synced bool
-	// FromCache: what the sink has is the snapshot of an earlier run.
-	FromCache bool
-	Revision  int64
-	// StaleSince is when etcd last confirmed the view, zero while it is
-	// fresh.
-	StaleSince time.Time
-	// Lag is how long ago etcd confirmed the view.
-	Lag time.Duration
-	// Err is what last went wrong in following etcd, "" while all is well.
-	Err string
-	// Registered: this edge holds its lease.
-	Registered bool
+	Synced     bool // the sink has had a full snapshot from etcd
+	FromCache  bool // the sink has the snapshot of an earlier process
+	Revision   int64
+	StaleSince time.Time     // when etcd last confirmed the view; zero while the view is fresh
+	Lag        time.Duration // since etcd last confirmed the view
+	Err        string        // the last error of an ongoing outage
+	Registered bool          // this edge holds its lease
 	Instances  int
 	Owned      int
 	Orphans    int
-	Stale      int // kept although no heartbeat of them is accepted
-	Queued     int // writes waiting for etcd
-	// What only grows since the start.
-	Malformed, Conflicts, Relists, Adopted, Expired uint64
-	Forwarded, StrayHeartbeats, Relayed             uint64
-	ReplaysRejected, QueueOverflows                 uint64
+	Stale      int // instances that are kept without accepted heartbeats
+	Queued     int // writes that wait for etcd
 }
 
-// Status returns the registry's state at this moment.
+// freshness records when etcd last confirmed the view. Registry.mu guards it.
+type freshness struct {
+	synced, fromCache bool
+	confirmed         time.Time // or when the cache was written
+	err               string
+	failing           time.Time // when the outage began
+}
+
+// Status returns the current status.
 func (r *Registry) Status() Status {
-	s := r.state.status(time.Now(), 3*r.timing.Progress)
-	s.Registered = r.lease.Held()
-	s.Queued, s.QueueOverflows = r.pending.len()
+	s := Status{Registered: r.lease.Held()}
+	s.Queued, _ = r.pending.len()
 	r.mu.Lock()
-	s.Revision = r.view.Revision
-	s.Instances = len(r.view.instances)
-	s.Owned = len(r.view.beats)
+	defer r.mu.Unlock()
+	s.Synced, s.FromCache, s.Err = r.state.synced, r.state.fromCache, r.state.err
+	s.Revision, s.Instances, s.Owned = r.view.Revision, len(r.view.instances), len(r.view.beats)
 	s.Orphans, s.Stale = r.view.orphans, r.view.stale
-	r.mu.Unlock()
-	c := &r.counters
-	s.Malformed, s.Conflicts, s.Relists = c.malformed.Load(), c.conflicts.Load(), c.relists.Load()
-	s.Adopted, s.Expired, s.Forwarded = c.adopted.Load(), c.expired.Load(), c.forwarded.Load()
-	s.StrayHeartbeats, s.ReplaysRejected = c.strayBeats.Load(), c.refusedPlays.Load()
-	s.Relayed = c.relayedBeats.Load()
+	if !r.state.confirmed.IsZero() {
+		s.Lag = max(0, time.Since(r.state.confirmed))
+	}
+	if s.Lag > 3*r.timing.Progress || s.FromCache {
+		s.StaleSince = r.state.confirmed
+	}
 	return s
 }
 
-// failed notes that etcd did not do what this edge needs, and logs the first error until it does.
+// failed records an error of etcd, unless ctx has ended. It logs the first error of an outage.
 func (r *Registry) failed(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	r.mu.Lock()
+	first := r.state.err == ""
+	if r.state.err = err.Error(); first {
+		r.state.failing = time.Now()
+	}
+	r.mu.Unlock()
 	switch {
-	case ctx.Err() != nil, !r.state.fail(err, time.Now()):
+	case !first:
 	case errors.Is(err, etcd.ErrRelist):
 		r.log.Warn("watch of etcd ended, reading everything again", "error", err)
 	default:
-		r.log.Warn("etcd cannot be used; until it can, this edge continues on what it knows and queues changes of its instances", "error", err)
+		r.log.Warn("etcd cannot be used, keeping the last view and queueing changes of this edge's instances", "error", err)
 	}
 }
 
-// confirmed notes that etcd says now that the view is complete, and logs the end of a failure. An
-// etcd that is full answers, but gives this edge no lease.
+// confirmed records that etcd has confirmed the view. That ends an outage only if this edge also
+// has its lease: a full etcd answers, but grants none.
 func (r *Registry) confirmed() {
-	now := time.Now()
-	if lasted := r.state.confirm(now, r.lease.Held()); lasted > 0 {
-		r.log.Info("etcd answers again", "after", lasted.Round(time.Millisecond).String())
+	leased := r.lease.Held()
+	r.mu.Lock()
+	before := r.state
+	r.state.synced, r.state.fromCache, r.state.confirmed = true, false, time.Now()
+	if leased {
+		r.state.err = ""
 	}
-}
-
-// freshness is when the view was last confirmed and what is wrong.
-type freshness struct {
-	mu        sync.Mutex
-	synced    bool      // mu
-	fromCache bool      // mu
-	confirmed time.Time // mu; by etcd, or when the cache was written
-	err       string    // mu
-	failing   time.Time // mu; since when there is err
-}
-
-func (f *freshness) status(now time.Time, limit time.Duration) Status {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	s := Status{Synced: f.synced, FromCache: f.fromCache, Err: f.err}
-	if f.confirmed.IsZero() {
-		return s
+	r.mu.Unlock()
+	if leased && before.err != "" {
+		r.log.Info("etcd answers again", "after", time.Since(before.failing).Round(time.Millisecond).String())
 	}
-	s.Lag = max(0, now.Sub(f.confirmed))
-	if s.Lag > limit || f.fromCache {
-		s.StaleSince = f.confirmed
-	}
-	return s
-}
-
-// confirm notes that etcd said now that the view is complete, and whether all is well. It returns
-// how long something was wrong before, 0 if nothing was or it still is.
-func (f *freshness) confirm(now time.Time, well bool) (failed time.Duration) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.synced, f.fromCache, f.confirmed = true, false, now
-	if well && f.err != "" {
-		failed, f.err = now.Sub(f.failing), ""
-	}
-	return failed
-}
-
-func (f *freshness) cached(savedAt time.Time) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.fromCache, f.confirmed = true, savedAt
-}
-
-// fail notes what is wrong and reports whether that is news.
-func (f *freshness) fail(err error, now time.Time) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	news := f.err == ""
-	if news {
-		f.failing = now
-	}
-	f.err = err.Error()
-	return news
 }

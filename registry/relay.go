@@ -10,22 +10,20 @@ import (
 )
 
 const (
-	// relayedQueue bounds the heartbeats of edges that etcd does not answer, and
-	// those refused here. One that is dropped comes again: a TTL has several.
+	// relayedQueue limits the relayed heartbeats that wait, and the rejected ones. Dropping one is
+	// harmless, because several arrive per TTL.
 	relayedQueue   = 1024
 	relayedWorkers = 4
 )
 
-// SetRelay says how a heartbeat reaches some edge that etcd answers; it fails
-// when there is none, with [ErrIsolated] if this edge alone may be cut off.
+// SetRelay sets the function that sends a heartbeat to any edge that reaches etcd. The function
+// fails if there is none, with [ErrIsolated] if only this edge may be cut off.
 func (r *Registry) SetRelay(relay func(ctx context.Context, key federation.Key) error) {
 	r.relay.Store(&relay)
 }
 
-// relayOn gives a heartbeat that this edge has kept to one that etcd answers. If etcd
-// answers nobody, nobody can have taken the instance over either, and the heartbeat is
-// well. If this edge is isolated, the instance has to send it to another edge: that is
-// the only error.
+// relayOn sends a heartbeat to an edge that reaches etcd. If no edge does, none can have adopted
+// the instance either. So the only error is ErrIsolated.
 func (r *Registry) relayOn(ctx context.Context, key federation.Key) error {
 	relay := r.relay.Load()
 	if relay == nil {
@@ -43,9 +41,8 @@ func (r *Registry) relayOn(ctx context.Context, key federation.Key) error {
 	return nil
 }
 
-// RelayedHeartbeat takes a heartbeat from an edge that etcd does not answer. It
-// does not block: Run does with it what it does with any, save that it is not
-// relayed again.
+// RelayedHeartbeat queues a heartbeat from an edge that cannot reach etcd. It does not block. The
+// heartbeat is handled like any other, except that it is not relayed again.
 func (r *Registry) RelayedHeartbeat(key federation.Key) {
 	select {
 	case r.relayed <- key:
@@ -57,23 +54,21 @@ func (r *Registry) RelayedHeartbeat(key federation.Key) {
 func (r *Registry) takeRelayed(ctx context.Context) {
 	takeAll(ctx, r.relayed, func(key federation.Key) {
 		if _, err := r.heartbeat(ctx, key); err != nil && ctx.Err() == nil {
-			r.log.Debug("relayed heartbeat is not taken", "instance", key.String(), "error", err)
+			r.log.Debug("relayed heartbeat is not accepted", "instance", key.String(), "error", err)
 		}
 	})
 }
 
-// takeRefused tells the owners of instances about heartbeats that were refused here.
+// takeRefused notifies owners of the heartbeats that this edge has rejected.
 func (r *Registry) takeRefused(ctx context.Context) {
-	takeAll(ctx, r.refused, func(key federation.Key) {
-		r.mu.Lock()
-		i := r.view.instances[key]
-		r.mu.Unlock()
+	takeAll(ctx, r.rejected, func(key federation.Key) {
+		i := r.instance(key)
 		forward := r.forwardRefused.Load()
 		if i == nil || forward == nil || r.ownerState(i.Owner) != ownerAlive {
 			return
 		}
 		if err := (*forward)(ctx, i.Owner, key); err != nil && ctx.Err() == nil {
-			r.log.Debug("owner is not told of a refused heartbeat", "instance", key.String(), "owner", i.Owner, "error", err)
+			r.log.Debug("owner is not notified of a rejected heartbeat", "instance", key.String(), "owner", i.Owner, "error", err)
 		}
 	})
 }

@@ -10,14 +10,11 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// later queues a change that etcd could not take, when this edge owns the instance, and
-// returns what the key will hold. For any other instance it returns cause, and who its owner
-// is. A queued write keeps the lost try of t.
+// later queues a change that etcd did not answer, and returns the key's future record. The queued
+// write takes over t. If this edge does not own the instance, it returns cause instead.
 func (r *Registry) later(key federation.Key, action string, opts PutOptions, cause error, c change, t *tries) (record, error) {
 	for {
-		r.mu.Lock()
-		i := r.view.instances[key]
-		r.mu.Unlock()
+		i := r.instance(key)
 		switch {
 		case i == nil, !i.OrphanedAt.IsZero():
 			return record{}, cause
@@ -33,7 +30,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 			r.awaitSaved()
 			return known, nil // that is queued already
 		case known.instance == nil && c.registered == nil && t.lost != nil:
-			return record{}, cause // etcd may still make the change before the removal
+			return record{}, cause // etcd may still commit the change before the removal
 		case known.instance == nil && c.registered == nil:
 			return record{}, fmt.Errorf("%s %s: %w", action, key, ErrNotFound)
 		}
@@ -66,15 +63,12 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 	}
 }
 
-// anticipate shows at once, at this edge, what a queued write says of an instance's
-// drain, failure and weight: nobody who asks for that wants to wait until etcd is back.
-// An instance that is to be removed drains. Without a queued write it shows what etcd
-// said last.
+// anticipate applies the drain, failure and weight of a queued write to this edge's sink at once.
+// An instance whose removal is queued drains. Without a queued write, the sink gets the view's
+// state.
 func (r *Registry) anticipate(key federation.Key) {
 	w := r.pending.held(key)
-	r.mu.Lock()
-	known := r.view.instances[key]
-	r.mu.Unlock()
+	known := r.instance(key)
 	if known == nil {
 		return
 	}
@@ -91,7 +85,7 @@ func (r *Registry) anticipate(key federation.Key) {
 	r.opts.Sink.Anticipate(&shown)
 }
 
-// replayPending writes what was queued, in its order, when etcd is back.
+// replayPending replays the queue whenever it has writes and etcd answers.
 func (r *Registry) replayPending(ctx context.Context) {
 	for wait.For(ctx, r.pending.kick) {
 		retry := r.backoff()
@@ -101,37 +95,35 @@ func (r *Registry) replayPending(ctx context.Context) {
 	}
 }
 
-// replayAll writes what is queued until etcd does not answer, and reports
-// whether nothing is left of it.
+// replayAll replays the queued writes in order. It stops and reports false at the first failure.
 func (r *Registry) replayAll(ctx context.Context) bool {
 	for _, w := range r.pending.inOrder() {
 		call, cancel := context.WithTimeout(ctx, r.timing.Write)
 		err := r.replay(call, w)
 		cancel()
 		if err != nil {
-			r.log.Debug("queued write waits on", "instance", w.key.String(), "error", err)
+			r.log.Debug("write stays queued", "instance", w.key.String(), "error", err)
 			return false
 		}
 	}
 	return true
 }
 
-// afterQueued makes a write when what is queued for its key is written: a write must not
-// overtake those before it.
+// afterQueued replays a key's queued writes and then makes w, which must not overtake them.
 func (r *Registry) afterQueued(ctx context.Context, key federation.Key, t *tries, w write) (record, error) {
 	for q := r.pending.first(key); q != nil; q = r.pending.first(key) {
-		if err := r.lease.Wait(ctx); err != nil {
-			return record{}, unavailable(ctx, w.action+" "+key.String(), err)
+		if err := r.waitForLease(ctx, w.action, key); err != nil {
+			return record{}, err
 		}
 		if err := r.replay(ctx, q); err != nil {
 			return record{}, err
 		}
 	}
-	r.awaitSaved() // or what is written could come again after this
+	r.awaitSaved() // otherwise a restart could repeat the replayed writes after this one
 	return r.resume(ctx, key, w, t)
 }
 
-// replay makes one queued write or drops it, unless it returns an error: then it waits on.
+// replay commits or drops one queued write. After an error the write stays queued.
 func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 	select {
 	case w.turn <- struct{}{}:
@@ -140,12 +132,12 @@ func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 		return unavailable(ctx, w.action+" "+w.key.String(), ctx.Err())
 	}
 	if !r.pending.begin(w) {
-		return nil // made by another goroutine, or a part of a newer one
+		return nil // replayed by another goroutine, or merged into a newer write
 	}
 	var stored record
 	_, err := r.resume(ctx, w.key, write{
 		action: w.action, author: w.author, replaces: w.change.registered != nil || w.change.removed,
-		decide: func(current record, _ func(string) bool) (decision, error) {
+		decide: func(current record, _ map[string]bool) (decision, error) {
 			stored = current
 			return r.decideReplay(w, current)
 		},
@@ -184,15 +176,16 @@ var (
 	errReplaced    = fmt.Errorf("%w: another program has registered the instance since", errNotReplayed)
 )
 
-// decideReplay applies a queued change to what etcd holds by now. The change is void if
-// the instance that its writer saw was removed since, or registered by another program or at
-// another edge. What others changed since stays as they left it.
+// decideReplay applies a queued change to the current record. The change is dropped if the instance
+// was removed since, or registered by another program or at another edge. Fields that others have
+// changed since keep their values.
 func (r *Registry) decideReplay(w *queuedWrite, current record) (decision, error) {
 	i, stamp, seen := current.instance, current.stamp(), w.seen
 	if stamp.Origin == r.self && stamp.Compare(w.stamp) < 0 {
 		seen = i // the view did not have this edge's own last write yet
 	}
-	// The program that was meant has not registered since, or did so here before this write.
+	// The same program still has the id: it has not registered since, or only here
+	// before this write.
 	same := i != nil && (seen != nil && i.Registration == seen.Registration ||
 		i.Registration.Origin == r.self && i.Registration.Compare(w.stamp) < 0)
 	switch {
@@ -204,8 +197,8 @@ func (r *Registry) decideReplay(w *queuedWrite, current record) (decision, error
 		return decision{}, errUnchanged
 	case i == nil && w.change.registered != nil && stamp.Origin == r.self &&
 		(current.tomb.Reason == EventDeregistered || stamp.Compare(w.stamp) < 0):
-		// This edge removed it before: it makes the writes of an instance in their order. Only
-		// the removal of a silent instance does not wait for those before it.
+		// This edge removed it earlier. It writes an instance's changes in order; only an expiry
+		// can overtake them.
 		return decision{next: w.change.apply(current)}, nil
 	case i == nil:
 		return decision{}, errRemoved
@@ -215,7 +208,7 @@ func (r *Registry) decideReplay(w *queuedWrite, current record) (decision, error
 		return decision{}, errReplaced
 	}
 	next := w.change.keeping(seen, i).apply(current)
-	if next.instance != nil && i.Owner != r.self { // which has adopted it
+	if next.instance != nil && i.Owner != r.self { // another edge has adopted it
 		next.instance.Owner, next.instance.OrphanedAt, next.instance.Stale = i.Owner, i.OrphanedAt, i.Stale
 	}
 	if sameState(i, next.instance) {

@@ -13,10 +13,9 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// keepLost adds the instances to a list that etcd has lost: their last write that this edge
-// has seen is newer than what etcd holds. That happens when etcd was set back, to a backup or to
-// nothing. Lost instances have revision 0 until they are written again, and stay lost in the
-// lists until then.
+// keepLost adds the instances that etcd has lost to a listing, and returns their number. An
+// instance is lost if this edge has seen a newer write than etcd has, because etcd was restored or
+// replaced. It has revision 0, also in later listings, until it is written again.
 func (l *listing) keepLost(before map[federation.Key]*federation.Instance, rolledBack bool) (lost int) {
 	var listed map[federation.Key]int
 	for key, i := range before {
@@ -49,9 +48,9 @@ func (l *listing) keepLost(before map[federation.Key]*federation.Instance, rolle
 	return lost
 }
 
-// orLost returns what etcd answered that a key holds, or the instance that it has lost there.
-// So a lost instance is registered, adopted, changed and removed like any other, also before
-// this edge has a new list.
+// orLost returns the stored record, or the instance that etcd has lost at that key. So a lost
+// instance can be registered, adopted, changed and removed like any other, even before the next
+// list.
 func (r *Registry) orLost(key federation.Key, stored record, answer *etcdserverpb.ResponseHeader) record {
 	r.mu.Lock()
 	i := r.view.instances[key]
@@ -63,32 +62,26 @@ func (r *Registry) orLost(key federation.Key, stored record, answer *etcdserverp
 	return record{instance: i, mod: stored.mod}
 }
 
-// restoreLost writes lost instances again. Each edge begins with its own. Those that are still lost
-// when none has been written for some time have an owner that does not know them: then any edge
-// writes them, and they expire at their owner if they are silent. What was read from a cache is not
-// adopted before that.
+// restoreLost writes lost instances to etcd again. Each edge begins with its own. If that stops
+// making progress, the owners of the rest do not know them. Then any edge writes them, and they
+// expire at their owner if they are silent. Instances from the cache are not adopted before that.
 func (r *Registry) restoreLost(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.lostKick:
-		}
+	for wait.For(ctx, r.lostKick) {
 		own, others := r.lost()
 		r.log.Warn("etcd lacks instances that this edge knows, as after a restore from a backup; their edges write them again",
-			"instances", len(own)+len(others), "of_this_edge", len(own), "such_as", fmt.Sprint(slices.Concat(own, others)[:min(3, len(own)+len(others))]))
+			"instances", len(own)+len(others), "owned", len(own), "examples", fmt.Sprint(slices.Concat(own, others)[:min(3, len(own)+len(others))]))
 		left := 0
 		for began := time.Now(); len(own)+len(others) > 0; own, others = r.lost() {
 			if r.lease.Wait(ctx) != nil {
 				return
 			}
 			if now := len(own) + len(others); now != left {
-				began, left = time.Now(), now // their edges are busy with them
+				began, left = time.Now(), now // the owners are making progress
 			}
 			if time.Since(began) > 10*r.timing.AdoptTier {
 				own = append(own, others...)
 			}
-			eachOf(ctx, own, expireWorkers, func(i *federation.Instance) { r.restore(ctx, i) })
+			eachOf(ctx, own, func(i *federation.Instance) { r.restore(ctx, i) })
 			if !wait.Sleep(ctx, wait.Jitter(r.timing.AdoptGrace)) {
 				return
 			}
@@ -96,7 +89,8 @@ func (r *Registry) restoreLost(ctx context.Context) {
 	}
 }
 
-// lost returns the lost instances of this edge and of others, in random order: edges share them.
+// lost returns the lost instances of this edge and of others. The latter are shuffled to spread the
+// work.
 func (r *Registry) lost() (own, others []*federation.Instance) {
 	r.mu.Lock()
 	for _, i := range r.view.instances {
@@ -113,31 +107,18 @@ func (r *Registry) lost() (own, others []*federation.Instance) {
 	return own, others
 }
 
-// restore writes one lost instance again, unless somebody has written its key meanwhile. If this
-// edge has only read in its cache about another edge's instance, and that edge lives, it is removed
-// instead: its owner does not know it, so it probably was removed before.
+// restore writes a lost instance again, unless its key was written meanwhile. If the instance is
+// known only from the cache and belongs to another living edge, it is removed instead: its owner
+// does not know it, so it was probably deregistered.
 func (r *Registry) restore(ctx context.Context, i *federation.Instance) {
-	ctx, cancel := context.WithTimeout(ctx, r.timing.Write)
-	defer cancel()
-	_, err := r.perform(ctx, i.Key, write{
-		action: "restore",
-		decide: func(current record, _ func(string) bool) (decision, error) {
-			if current.instance == nil || current.instance.Revision != 0 {
-				return decision{}, errUnchanged
-			}
-			if i.Owner != r.self && r.hasCached() && r.ownerState(i.Owner) == ownerAlive {
-				return decision{next: record{tomb: tombstoneOf(i, EventExpired)}}, nil
-			}
-			return decision{next: current}, nil
-		},
+	r.maintain(ctx, i, "restore", func(c federation.Instance, _ map[string]bool) (decision, bool) {
+		r.mu.Lock()
+		cached := r.view.cached
+		r.mu.Unlock()
+		next := record{instance: &c}
+		if i.Owner != r.self && cached && r.ownerState(i.Owner) == ownerAlive {
+			next = record{tomb: tombstoneOf(i, EventExpired)}
+		}
+		return decision{next: next}, c.Revision == 0
 	})
-	if err != nil {
-		r.log.Debug("lost instance is not written yet", "instance", i.String(), "error", err)
-	}
-}
-
-func (r *Registry) hasCached() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.view.cached
 }

@@ -134,7 +134,7 @@ func TestEtcdThatWasSetBackGetsInstancesBack(t *testing.T) {
 				}
 				return true
 			})
-			if a.log.count(`such_as="[user-service/`) == 0 {
+			if a.log.count(`examples="[user-service/`) == 0 {
 				t.Errorf("the log names none of the instances:\n%s", a.log.text())
 			}
 			m.agree(a, b)

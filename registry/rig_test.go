@@ -375,8 +375,8 @@ func (r *rig) agree(nodes ...*node) {
 // told reports whether the events of all that the sink has are out: after them
 // the view is confirmed.
 func (n *node) told() bool {
-	n.state.mu.Lock()
-	defer n.state.mu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	return !n.sink.busy.Load() && n.state.confirmed.After(*n.sink.called.Load())
 }
 

@@ -6,17 +6,16 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// replaced reports whether the program that registers an instance has taken the place of
-// the one that is stored under its id: the stored one is stale, or has the same address, or
-// nothing listens there any more. Then its owner waits for heartbeats that never come, and
-// its being alive is no reason to refuse the new program.
+// replaced reports whether the program of the stored instance has ended: the instance is stale,
+// next has its address, or nothing listens there. Then next may have the id although the owner is
+// alive.
 func (r *Registry) replaced(ctx context.Context, stored, next *federation.Instance) bool {
 	return stored.Stale || stored.Address == next.Address || r.opts.Gone != nil && r.opts.Gone(ctx, stored)
 }
 
-// returnsHome reports whether this edge runs in the instance's zone and the living owner in
-// another one. The owner had to take the instance while its zone had no edge. The next
-// heartbeat here brings it back, so that it does not depend on the way between zones.
+// returnsHome reports whether this edge is in the instance's zone and the owner is not. That owner
+// adopted the instance while the zone had no edge. A heartbeat here moves it back, so that it does
+// not depend on the network between zones.
 func (r *Registry) returnsHome(i *federation.Instance) bool {
 	if i.Zone != r.opts.Self.Zone {
 		return false
@@ -27,14 +26,14 @@ func (r *Registry) returnsHome(i *federation.Instance) bool {
 	return known && owner.Zone != i.Zone
 }
 
-// takenOver decides whether this edge may write an instance as its own: it is
-// its own, or nobody's, or has failed, or its owner is gone. absent is the edge that has to
-// be without a lease for that to hold.
-func (r *Registry) takenOver(i *federation.Instance, living func(edge string) bool) (absent string, err error) {
+// takenOver returns *OwnedError unless this edge may own an instance: it is new, failed, orphaned
+// or already owned here, or its owner is gone. absent is the edge that must have no lease for that
+// to hold.
+func (r *Registry) takenOver(i *federation.Instance, living map[string]bool) (absent string, err error) {
 	switch {
 	case i == nil, i.Owner == r.self, i.Failed, !i.OrphanedAt.IsZero():
 		return "", nil
-	case living(i.Owner):
+	case living[i.Owner]:
 		return "", &OwnedError{Owner: i.Owner}
 	}
 	switch r.ownerState(i.Owner) {

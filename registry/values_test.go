@@ -73,20 +73,20 @@ func TestMalformedValuesAreSkippedAndCounted(t *testing.T) {
 	}
 	put()
 	listed := r.start("a", "az1", "east")
-	if got := listed.Status().Malformed; got != uint64(len(bad)-good) {
+	if got := listed.counters.malformed.Load(); got != uint64(len(bad)-good) {
 		t.Errorf("the list counted %d, want %d", got, len(bad)-good)
 	}
 	if listed.get("tombstone-in-a-field") == nil {
 		t.Error("a good value was skipped")
 	}
 	put()
-	eventually(t, "the watch counts them too", func() bool { return listed.Status().Malformed == 2*uint64(len(bad)-good) })
+	eventually(t, "the watch counts them too", func() bool { return listed.counters.malformed.Load() == 2*uint64(len(bad)-good) })
 	listed.put(instance("u1", "az1"))
 	eventually(t, "life goes on", listed.has("u1"))
 
 	// What was last read stands until the key is readable or gone.
 	r.write(r.keys.instance(key("u1")), "nonsense")
-	eventually(t, "noticed", func() bool { return listed.Status().Malformed == 2*uint64(len(bad)-good)+1 })
+	eventually(t, "noticed", func() bool { return listed.counters.malformed.Load() == 2*uint64(len(bad)-good)+1 })
 	if listed.get("u1") == nil {
 		t.Error("an unreadable value took the instance away")
 	}

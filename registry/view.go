@@ -8,16 +8,15 @@ import (
 	"github.com/grayfed/grayfed/registry/etcd"
 )
 
-// view is this edge's copy of what etcd holds, as far as the watch has come,
-// and what it keeps of the instances that it owns. Registry.mu guards it.
+// view is this edge's copy of the registry, and the heartbeats of the instances that it owns.
+// Registry.mu guards it.
 type view struct {
 	self string
 	etcd.Position
 	mark int64 // revision of the compaction mark; a lower one shows that etcd was restored
-	// live: it came from etcd, not from the cache. Nothing is adopted or
-	// removed on the word of a cached view.
+	// live: the view came from etcd. A view from the cache leads to no adoption and no removal.
 	live bool
-	// cached: what etcd lacks was read from the cache, and may have been removed since.
+	// cached: the instances that etcd lacks came from the cache, and may have been removed since.
 	cached    bool
 	instances map[federation.Key]*federation.Instance
 	edges     map[string]knownEdge
@@ -26,7 +25,7 @@ type view struct {
 	stale     int // of all edges
 	beats     map[federation.Key]beat
 	ownAt     map[string][]federation.Key // the instances of this edge by address
-	changes   uint64                      // how often what the cache keeps has changed
+	changes   uint64                      // counts the changes of instances and edges, for the cache
 }
 
 type knownEdge struct {
@@ -38,24 +37,24 @@ type knownEdge struct {
 // isUnreadable reports whether only the edge's id is known.
 func (e knownEdge) isUnreadable() bool { return e.Zone == "" }
 
-// beat is what the owner keeps of one instance.
+// beat is the owner's record of an instance's heartbeats.
 type beat struct {
-	until   time.Time     // its TTL after the last accepted heartbeat; zero: it sends none
-	mod     int64         // ModRevision of the write that it is about
-	pause   time.Duration // between its last two heartbeats; 0: not known
-	refused time.Time     // when its last refused heartbeat came
+	until    time.Time     // its TTL after the last accepted heartbeat; zero: it sends none
+	mod      int64         // ModRevision of the write that this belongs to
+	pause    time.Duration // between its last two heartbeats; 0: not known
+	rejected time.Time     // when its last rejected heartbeat came
 	// unanswered counts the latest consecutive probes that it did not answer, while it is
 	// stale.
 	unanswered int
 	// These are about the time since its last accepted heartbeat.
-	down     bool      // it was, at some time
+	down     bool      // it did not answer at some time
 	returned time.Time // when it answered again after that; zero: it did not
 	replaced bool      // another instance has got its address
 }
 
-// grant returns the heartbeat of an instance that this edge has begun to own: one full TTL.
-// A stale instance gets none, since only a heartbeat ends that. One that had no owner, as no edge
-// could reach it, may have ended: what answers at its address now may be any program.
+// grant returns the liveness of an instance that this edge has begun to own: one full TTL. A stale
+// instance gets no time, because only a heartbeat makes it fresh. An orphan counts as having been
+// down: no edge could reach it, so another program may answer at its address now.
 func grant(i, before *federation.Instance, now time.Time) beat {
 	b := beat{mod: i.Revision}
 	if before != nil && !before.OrphanedAt.IsZero() && before.Registration == i.Registration {
@@ -112,7 +111,7 @@ func (v *view) index(i *federation.Instance, put bool) {
 	}
 }
 
-// put folds a write in and returns the state before.
+// put applies the write of an instance.
 func (v *view) put(i *federation.Instance, now time.Time) {
 	v.changes++
 	before := v.instances[i.Key]
@@ -125,8 +124,8 @@ func (v *view) put(i *federation.Instance, now time.Time) {
 	}
 }
 
-// replaceOthers notes which instances of this edge are gone unless they send another heartbeat,
-// since another instance of their zone has got their address.
+// replaceOthers marks this edge's instances whose address another instance of their zone has taken.
+// They count as gone unless they send another heartbeat.
 func (v *view) replaceOthers(by, before *federation.Instance) {
 	if before != nil && before.Address == by.Address {
 		return
@@ -140,12 +139,12 @@ func (v *view) replaceOthers(by, before *federation.Instance) {
 	}
 }
 
-// own keeps or drops the heartbeat that goes with a state of an instance. A new
-// owner, and an owner that has restarted, grants one full TTL.
+// own starts or stops tracking an instance's heartbeats. A new or restarted owner grants a full
+// TTL.
 func (v *view) own(i, before *federation.Instance, now time.Time) {
 	held, have := v.beats[i.Key]
 	switch {
-	case have && held.mod > i.Revision: // a write of this edge that the watch has yet to bring
+	case have && held.mod > i.Revision: // a write of this edge that the watch has not delivered yet
 	case i.Owner != v.self || !i.OrphanedAt.IsZero():
 		delete(v.beats, i.Key)
 	case !have || i.TTL == 0 || held.until.IsZero() || before != nil && before.TTL != i.TTL:
@@ -156,7 +155,7 @@ func (v *view) own(i, before *federation.Instance, now time.Time) {
 	}
 }
 
-// remove folds in that a key holds no instance since a revision.
+// remove applies the removal of an instance at a revision.
 func (v *view) remove(key federation.Key, revision int64) {
 	if before := v.instances[key]; before != nil {
 		v.changes++
@@ -168,7 +167,7 @@ func (v *view) remove(key federation.Key, revision int64) {
 	}
 }
 
-// refresh takes a heartbeat of an instance that this edge owns.
+// refresh restarts an instance's TTL, and reports whether this edge owns it.
 func (v *view) refresh(key federation.Key, now time.Time) bool {
 	held, ok := v.beats[key]
 	if !ok {
@@ -179,8 +178,7 @@ func (v *view) refresh(key federation.Key, now time.Time) bool {
 	}
 	i := v.instances[key]
 	if i == nil || i.TTL == 0 {
-		// The watch has yet to bring the write; until it does, the TTL that
-		// was granted with it runs.
+		// Until the watch delivers the write, the TTL that began with it applies.
 		return true
 	}
 	ttl := time.Duration(i.TTL)
@@ -191,8 +189,7 @@ func (v *view) refresh(key federation.Key, now time.Time) bool {
 	return true
 }
 
-// ownerless reports whether some instance has an owner without a lease, or is
-// orphaned: whether looking for them is worth a walk.
+// ownerless reports cheaply whether any instance is orphaned or has an owner without a lease.
 func (v *view) ownerless() bool {
 	if v.orphans > 0 {
 		return true
@@ -205,8 +202,7 @@ func (v *view) ownerless() bool {
 	return false
 }
 
-// regrant gives every instance that this edge owns its full TTL from now, except the stale
-// ones.
+// regrant restarts the TTL of this edge's instances, except the stale ones.
 func (v *view) regrant(now time.Time) {
 	for key, held := range v.beats {
 		if i := v.instances[key]; i != nil && !held.until.IsZero() && (!i.Stale || held.until.After(now)) {

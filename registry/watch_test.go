@@ -116,7 +116,7 @@ func TestWatchCatchesUpInBatches(t *testing.T) {
 	writing.Wait()
 	a.gate.reopen(r.etcd)
 	r.agree(a, w)
-	if n := a.Status().Relists; n != 0 {
+	if n := a.counters.relists.Load(); n != 0 {
 		t.Errorf("%d relists, so the watch was not what caught up", n)
 	}
 	registered := 0
@@ -170,7 +170,7 @@ func TestCompactionWhileCutOffIsMadeUpByAList(t *testing.T) {
 	r.compact()
 	a.gate.reopen(r.etcd)
 	r.agree(a, b)
-	if n := a.Status().Relists; n != 1 {
+	if n := a.counters.relists.Load(); n != 1 {
 		t.Errorf("%d relists, want 1", n)
 	}
 	for id, want := range map[string]EventKind{
@@ -205,8 +205,8 @@ func TestIdleEtcdIsFresh(t *testing.T) {
 	r := newRigAt(t, etcdtest.Address(server))
 	a := r.start("a", "az1", "east")
 	confirmed := func() time.Time {
-		a.state.mu.Lock()
-		defer a.state.mu.Unlock()
+		a.mu.Lock()
+		defer a.mu.Unlock()
 		return a.state.confirmed
 	}
 	for range 2 {
@@ -219,7 +219,7 @@ func TestIdleEtcdIsFresh(t *testing.T) {
 		a.gate.reopen(r.etcd)
 		eventually(t, "fresh", func() bool { return a.Status().StaleSince.IsZero() })
 	}
-	if _, _, revision := r.stored(); revision != a.Status().Revision || len(a.events.of("u1")) != 0 || a.Status().Relists != 0 {
+	if _, _, revision := r.stored(); revision != a.Status().Revision || len(a.events.of("u1")) != 0 || a.counters.relists.Load() != 0 {
 		t.Errorf("etcd is at %d: not idle, or status %+v", revision, a.Status())
 	}
 }

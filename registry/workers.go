@@ -5,24 +5,18 @@ import (
 	"sync"
 )
 
-// eachOf calls do with each item, at most workers at a time, and returns when
-// all have returned. It starts no more once ctx is over.
-func eachOf[T any](ctx context.Context, items []T, workers int, do func(T)) {
-	work := make(chan T)
+// maxWorkers limits how many instances a background loop probes or writes at a time.
+const maxWorkers = 32
+
+// eachOf calls do concurrently for the items and waits for the calls. It starts none after ctx has ended.
+func eachOf[T any](ctx context.Context, items []T, do func(T)) {
+	slots := make(chan struct{}, maxWorkers)
 	var running sync.WaitGroup
-	for range min(workers, len(items)) {
-		running.Go(func() {
-			for item := range work {
-				do(item)
-			}
-		})
-	}
 	for _, item := range items {
-		if ctx.Err() != nil {
+		if slots <- struct{}{}; ctx.Err() != nil {
 			break
 		}
-		work <- item
+		running.Go(func() { do(item); <-slots })
 	}
-	close(work)
 	running.Wait()
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// maxTries bounds the compare-and-swap of one write.
+// maxTries limits the compare-and-swap attempts of one write.
 const maxTries = 16
 
 const maxAuthorBytes = 256
@@ -26,59 +26,79 @@ type write struct {
 	action string               // for the history
 	author string               // who asked; this edge when empty
 	allow  func(size int) error // of PutOptions
-	// known, when its mod is not 0, spares the first read.
+	// known saves the first read, unless its mod is 0.
 	known record
-	// replaces: it takes nothing over from what it overwrites, so a
-	// concurrent write of this edge that it overwrites is lost.
+	// replaces says that the write discards the old value, so that it supersedes a concurrent
+	// write of this edge.
 	replaces bool
-	// decide turns what etcd holds into what it shall hold. It is asked anew
-	// after each conflict. errUnchanged ends the write well, any other error
-	// ends it.
-	decide func(current record, living func(edge string) bool) (decision, error)
+	// decide returns the key's next record. It is called again after each conflict; living has the
+	// edges that a failed attempt found with a lease. errUnchanged ends the write successfully.
+	decide func(current record, living map[string]bool) (decision, error)
 }
 
-// decision is what a key shall hold.
+// decision is a key's next record.
 type decision struct {
 	next record
-	// absent names an edge that must not have a lease at that moment: the
-	// one whose instance is taken over.
+	// absent is the previous owner, if the write is valid only while that edge has no lease.
 	absent string
 }
 
-// tries keeps track of the transactions of one write. Each try puts the write's id into the
-// write's own receipt slot, in the transaction that writes the key. So the slot shows that a try
-// was made whose answer was lost, whatever others have written to the key since.
+// tries tracks the transactions of one write, which share a [receipt].
 type tries struct {
 	id   uint64 // 0: it has no slot yet
 	slot uint64
-	lost *try // the last try, if its answer was lost: etcd may have made it, or may still make it
+	lost *try // the last attempt, if unanswered: etcd may have committed it, or may still
 }
 
 // try is one transaction that replaces the value of a key.
 type try struct {
-	decision        // with the stamp of this try
+	decision        // with the stamp of this attempt
 	value    []byte // of next
 	mod      int64  // the key's ModRevision before it
 }
 
-// perform reads, decides, and writes where nothing changed in between; on a
-// conflict it starts again with what etcd holds then. It returns the record
-// that etcd holds now, or the one that it wrote, if others have written since.
+// perform reads a key, decides, and writes if the key is unchanged. After a conflict it decides
+// again. It returns the record that it wrote, or the stored one if there was nothing to write.
 func (r *Registry) perform(ctx context.Context, key federation.Key, w write) (record, error) {
 	var t tries
 	defer r.slots.release(&t)
 	return r.resume(ctx, key, w, &t)
 }
 
-// resume tries a write until it is decided or ctx ends, maxTries times at most. t knows the
-// earlier tries, if there were any. After [ErrUnavailable] the write can be resumed again
-// with t. Whoever has t releases its slot.
+// maintain makes a write that a background loop has decided on. decide gets a copy of the stored
+// instance, if there is one, and reports whether the write is still due. Errors are only logged,
+// because the loop finds the instance again.
+func (r *Registry) maintain(ctx context.Context, i *federation.Instance, action string,
+	decide func(stored federation.Instance, living map[string]bool) (d decision, due bool),
+) (after record, written bool) {
+	ctx, cancel := context.WithTimeout(ctx, r.timing.Write)
+	defer cancel()
+	after, err := r.perform(ctx, i.Key, write{
+		action: action, known: record{instance: i, mod: i.Revision},
+		decide: func(current record, living map[string]bool) (d decision, err error) {
+			if written = false; current.instance != nil {
+				d, written = decide(*current.instance, living)
+			}
+			if !written {
+				err = errUnchanged
+			}
+			return d, err
+		},
+	})
+	if err != nil {
+		r.log.Debug("write failed, it will be tried again", "instance", i.String(), "action", action, "error", err)
+	}
+	return after, written && err == nil
+}
+
+// resume continues a write until it is decided, ctx ends, or maxAttempts are used up. After
+// [ErrUnavailable] it can be called again with the same t. The caller releases t's slot.
 func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *tries) (record, error) {
 	r.slots.take(t)
 	name := r.keys.instance(key)
 	what := w.action + " " + key.String()
 	retry := wait.Backoff{First: 2 * time.Millisecond, Max: 100 * time.Millisecond}
-	living := make(map[string]bool) // found alive against the view's word
+	living := make(map[string]bool) // edges that have a lease, although not in the view
 	current, have := w.known, w.known.mod != 0
 	var loser federation.Stamp
 	failed := ErrConflict
@@ -88,7 +108,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 			if current, err = r.read(ctx, name, key); err != nil {
 				return record{}, unavailable(ctx, what, err)
 			}
-			// The slot is read after the key: a lost try that etcd makes in between shows.
+			// Read the receipt after the key, to see an attempt that etcd commits in between.
 			if made, err := r.lookForLost(ctx, name, t); err != nil {
 				return record{}, unavailable(ctx, what, err)
 			} else if made.mod != 0 {
@@ -97,7 +117,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 			}
 			have = true
 		}
-		d, err := w.decide(current, func(edge string) bool { return living[edge] })
+		d, err := w.decide(current, living)
 		if errors.Is(err, errUnchanged) {
 			return current, nil
 		}
@@ -109,7 +129,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 			if sent, err = r.newTry(w, d, current); err != nil {
 				return record{}, fmt.Errorf("%s: %w", what, err)
 			}
-		} // else the lost one is sent again: etcd makes one of the two at most
+		} // else the unanswered attempt is sent again: etcd commits at most one of the two
 		if w.allow != nil {
 			if err := w.allow(len(sent.value)); err != nil {
 				return record{}, fmt.Errorf("%s: %w", what, err)
@@ -120,7 +140,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 		switch {
 		case err == nil && won:
 			r.logChange(key, w, after)
-			r.tellLoser(loser, after)
+			r.tellLoser(key, loser, after)
 			return after, nil
 		case err == nil:
 			r.counters.conflicts.Add(1)
@@ -133,12 +153,9 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 			if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 				r.expiry.Drop()
 			}
-			if ctx.Err() != nil {
-				return record{}, unavailable(ctx, what, err)
-			}
 		}
-		if !retry.Sleep(ctx) {
-			return record{}, unavailable(ctx, what, ctx.Err())
+		if ctx.Err() != nil || !retry.Sleep(ctx) {
+			return record{}, unavailable(ctx, what, cmp.Or(err, ctx.Err()))
 		}
 	}
 	if errors.Is(failed, ErrConflict) {
@@ -147,15 +164,14 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 	return record{}, unavailable(ctx, what, failed)
 }
 
-// logChange logs a change that somebody has asked for. Edges adopt instances by themselves, thousands
-// at once.
+// logChange logs a change that a client has asked for. An edge's own changes can come in thousands.
 func (r *Registry) logChange(key federation.Key, w write, after record) {
 	if w.author != "" {
 		r.opts.Changes.Info("instance changed", "instance", key.String(), "action", w.action, "author", w.author, "revision", after.mod)
 	}
 }
 
-// newTry gives a decision its stamp, which is above that of the record that it replaces.
+// newTry stamps and encodes a decision. The stamp is higher than that of the current record.
 func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
 	r.opts.Clock.Witness(current.stamp().Lamport)
 	stamp, err := r.opts.Clock.Tick()
@@ -173,9 +189,8 @@ func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
 	return &try{decision: d, value: value, mod: current.mod}, nil
 }
 
-// swap makes one transaction: the write and its receipt, if the key is
-// still what it was. When it is not, swap returns what it is instead, unless the lost try
-// of the same write has changed it.
+// swap writes the value and its receipt in one transaction, if the key is unchanged. Otherwise it
+// returns the key's record, unless an earlier attempt of the same write has changed it.
 func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent *try, living map[string]bool) (after record, won bool, err error) {
 	name := r.keys.instance(key)
 	lease, err := r.expiry.Get(ctx)
@@ -214,7 +229,8 @@ func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent 
 	return r.orLost(key, recordOf(name, key, resp.Responses[0].GetResponseRange().Kvs), resp.Header), false, nil
 }
 
-// lookForLost returns what the lost try wrote, if there is one and etcd has made it.
+// lookForLost returns the record of the unanswered attempt if etcd has committed it, else a zero
+// one.
 func (r *Registry) lookForLost(ctx context.Context, name string, t *tries) (record, error) {
 	if t.lost == nil {
 		return record{}, nil
@@ -226,8 +242,8 @@ func (r *Registry) lookForLost(ctx context.Context, name string, t *tries) (reco
 	return t.made(name, resp.Kvs, t.lost), nil
 }
 
-// made returns what a try has written, if the write's slot has its id: the lost one, or the one
-// that was sent just now, which may have arrived twice.
+// made returns the record that the slot's receipt proves, or a zero one. That is the record of the
+// unanswered attempt, or of the one just sent, which may have arrived twice.
 func (t *tries) made(name string, slot []*mvccpb.KeyValue, sent *try) record {
 	var entry receipt
 	if len(slot) == 0 || json.Unmarshal(slot[0].Value, &entry) != nil || entry.Write != t.id {
@@ -239,7 +255,7 @@ func (t *tries) made(name string, slot []*mvccpb.KeyValue, sent *try) record {
 	return confirmed(name, sent.next, sent.value, slot[0].ModRevision)
 }
 
-// confirmed is a record as etcd holds it since the write at a revision.
+// confirmed returns a record with the revision and the fingerprint that it has in etcd.
 func confirmed(name string, next record, value []byte, revision int64) record {
 	next.mod = revision
 	if next.instance != nil {
@@ -266,19 +282,15 @@ func recordOf(name string, key federation.Key, kvs []*mvccpb.KeyValue) record {
 	return decodeRecord(name, key, kvs[0].Value, kvs[0].ModRevision)
 }
 
-// tellLoser tells of a write of this edge that came in while another of this
-// edge was on its way, and was overwritten by it. Writes of other edges that
-// are overwritten are told there, by the watch.
-func (r *Registry) tellLoser(loser federation.Stamp, winner record) {
+// tellLoser reports that a write of this edge has overwritten a concurrent one of this edge. Other
+// edges see in their watch that their writes were overwritten.
+func (r *Registry) tellLoser(key federation.Key, loser federation.Stamp, winner record) {
 	if loser.IsZero() {
 		return
 	}
-	e := Event{Kind: EventSuperseded, Stamp: loser, By: winner.stamp(), Revision: winner.mod}
-	switch {
-	case winner.instance != nil:
-		e.Key, e.Owner = winner.instance.Key, winner.instance.Owner
-	case winner.tomb != nil:
-		e.Key = winner.tomb.Key
+	e := Event{Kind: EventSuperseded, Key: key, Stamp: loser, By: winner.stamp(), Revision: winner.mod}
+	if winner.instance != nil {
+		e.Owner = winner.instance.Owner
 	}
 	r.emit(e)
 }
