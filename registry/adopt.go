@@ -21,8 +21,8 @@ func (r *Registry) sweep(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.sweepKick:
-			s.look(time.Now())
+		case <-r.wakeSweep:
+			s.scan(time.Now())
 		case <-due.C:
 			s.round(ctx)
 			due.Reset(wait.Jitter(r.timing.AdoptGrace))
@@ -33,11 +33,11 @@ func (r *Registry) sweep(ctx context.Context) {
 // sweeper is the state of the sweep goroutine.
 type sweeper struct {
 	*Registry
-	found map[federation.Key]*stray
+	found map[federation.Key]*candidate
 }
 
-// stray is an instance without an owner, or a stale one of this edge.
-type stray struct {
+// candidate is an instance without an owner, or a stale one of this edge.
+type candidate struct {
 	instance *federation.Instance
 	since    time.Time // when this edge noticed
 	probeAt  time.Time // the earliest time of the next probe
@@ -46,38 +46,38 @@ type stray struct {
 	replaced bool
 }
 
-// place is where an instance serves. Zones may be separate networks with the same addresses.
-type place struct{ service, zone, address string }
+// location is where an instance serves. Zones may be separate networks with the same addresses.
+type location struct{ service, zone, address string }
 
-// look finds the instances without an owner, and this edge's stale ones.
-func (s *sweeper) look(now time.Time) {
+// scan finds the instances without an owner, and this edge's stale ones.
+func (s *sweeper) scan(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	previous := s.found
-	s.found = make(map[federation.Key]*stray)
-	if !s.view.live || s.view.stale == 0 && !s.view.ownerless() {
+	s.found = make(map[federation.Key]*candidate)
+	if !s.view.live || s.view.stale == 0 && !s.view.hasOwnerless() {
 		return
 	}
 	zones := make(map[string]bool)
 	for _, e := range s.view.edges {
 		zones[e.Zone] = true
 	}
-	stale := make(map[place]*stray)
+	stale := make(map[location]*candidate)
 	for key, i := range s.view.instances {
 		if s.isOwned(i) && !s.ownsStale(i) || i.Revision == 0 && s.view.cached { // see restoreLost
 			continue
 		}
-		st := cmp.Or(previous[key], &stray{since: now})
-		st.instance, st.zoneEdge, st.replaced = i, zones[i.Zone], false
-		s.found[key] = st
-		if s.ownsStale(i) && !s.view.beats[key].isRefused(i, now) {
-			stale[place{i.Service, i.Zone, i.Address}] = st
+		c := cmp.Or(previous[key], &candidate{since: now})
+		c.instance, c.zoneEdge, c.replaced = i, zones[i.Zone], false
+		s.found[key] = c
+		if s.ownsStale(i) && !s.view.heartbeats[key].isRejected(i, now) {
+			stale[location{i.Service, i.Zone, i.Address}] = c
 		}
 	}
 	if len(stale) > 0 {
 		for _, i := range s.view.instances {
-			if st := stale[place{i.Service, i.Zone, i.Address}]; st != nil && !i.Stale && !i.Failed && s.isOwned(i) {
-				st.replaced = true
+			if c := stale[location{i.Service, i.Zone, i.Address}]; c != nil && !i.Stale && !i.Failed && s.isOwned(i) {
+				c.replaced = true
 			}
 		}
 	}
@@ -97,34 +97,34 @@ func (s *sweeper) ownsStale(i *federation.Instance) bool {
 // round handles all candidates whose grace period is over.
 func (s *sweeper) round(ctx context.Context) {
 	now := time.Now()
-	s.look(now)
-	due := make([]*stray, 0, len(s.found))
-	for _, st := range s.found {
-		if now.Sub(st.since) >= s.timing.AdoptGrace || !st.instance.OrphanedAt.IsZero() {
-			due = append(due, st)
+	s.scan(now)
+	due := make([]*candidate, 0, len(s.found))
+	for _, c := range s.found {
+		if now.Sub(c.since) >= s.timing.AdoptGrace || !c.instance.OrphanedAt.IsZero() {
+			due = append(due, c)
 		}
 	}
 	// Other edges have the same list. Different orders spread the work among them.
 	rand.Shuffle(len(due), func(a, b int) { due[a], due[b] = due[b], due[a] })
-	eachOf(ctx, due, func(st *stray) { s.tend(ctx, st, time.Now()) })
+	forEach(ctx, due, func(c *candidate) { s.handle(ctx, c, time.Now()) })
 }
 
-// tend takes the next step for one candidate. Only one goroutine at a time handles a candidate.
-func (s *sweeper) tend(ctx context.Context, st *stray, now time.Time) {
-	i, age := st.instance, now.Sub(st.since)
+// handle takes the next step for one candidate. Only one goroutine at a time handles a candidate.
+func (s *sweeper) handle(ctx context.Context, c *candidate, now time.Time) {
+	i, age := c.instance, now.Sub(c.since)
 	orphan := !i.OrphanedAt.IsZero()
 	switch {
-	case st.replaced: // a probe would reach the other instance
+	case c.replaced: // a probe would reach the other instance
 		s.expire(ctx, i)
 	case s.ownsStale(i):
-		if !now.Before(st.probeAt) {
-			st.probeAt = now.Add(wait.Jitter(s.timing.StaleProbe))
+		if !now.Before(c.probeAt) {
+			c.probeAt = now.Add(wait.Jitter(s.timing.StaleProbe))
 			s.probeStale(ctx, i)
 		}
 	case orphan && s.opts.Now().Sub(i.OrphanedAt) > s.opts.OrphanTTL:
-		s.bury(ctx, i)
-	case s.eligible(st, age, orphan) && !now.Before(st.probeAt):
-		st.probeAt = now.Add(wait.Jitter(s.timing.OrphanProbe))
+		s.removeOrphan(ctx, i)
+	case s.eligible(c, age, orphan) && !now.Before(c.probeAt):
+		c.probeAt = now.Add(wait.Jitter(s.timing.OrphanProbe))
 		if !s.probe(ctx, i) {
 			return
 		}
@@ -138,10 +138,10 @@ func (s *sweeper) tend(ctx context.Context, st *stray, now time.Time) {
 
 // eligible reports whether it is this edge's turn to adopt an instance. The edges of its zone come
 // first, then those of its region. Other edges only mark it as orphaned.
-func (s *sweeper) eligible(st *stray, age time.Duration, orphan bool) bool {
-	self, i := s.opts.Self, st.instance
+func (s *sweeper) eligible(c *candidate, age time.Duration, orphan bool) bool {
+	self, i := s.opts.Self, c.instance
 	sameRegion := self.Region != "" && self.Region == i.Region
-	return s.opts.Probe != nil && (self.Zone == i.Zone || sameRegion && (orphan || !st.zoneEdge || age >= s.timing.AdoptTier))
+	return s.opts.Probe != nil && (self.Zone == i.Zone || sameRegion && (orphan || !c.zoneEdge || age >= s.timing.AdoptTier))
 }
 
 // adopt makes this edge the owner of an instance whose owner is gone or in the wrong zone. It
@@ -166,8 +166,8 @@ func (r *Registry) adopt(ctx context.Context, i *federation.Instance, reason str
 			if current.instance.Owner == r.self && current.instance.OrphanedAt.IsZero() {
 				return decision{}, errUnchanged
 			}
-			absent, err := r.takenOver(current.instance, living)
-			if err != nil && !r.returnsHome(current.instance) {
+			absent, err := r.checkOwner(current.instance, living)
+			if err != nil && !r.isCloserThanOwner(current.instance) {
 				return decision{}, fmt.Errorf("adopt %s: %w", i.Key, err)
 			}
 			next := *current.instance
@@ -178,7 +178,7 @@ func (r *Registry) adopt(ctx context.Context, i *federation.Instance, reason str
 	})
 	if err == nil && before != nil {
 		r.counters.adopted.Add(1)
-		r.granted(stored.instance, before)
+		r.startTTL(stored.instance, before)
 	}
 	return err
 }
@@ -192,10 +192,10 @@ func (s *sweeper) markOrphaned(ctx context.Context, i *federation.Instance) {
 	})
 }
 
-// bury removes an instance that has been orphaned for the orphan TTL.
-func (s *sweeper) bury(ctx context.Context, i *federation.Instance) {
+// removeOrphan removes an instance that has been orphaned for the orphan TTL.
+func (s *sweeper) removeOrphan(ctx context.Context, i *federation.Instance) {
 	s.maintain(ctx, i, "expire orphan", func(c federation.Instance, _ map[string]bool) (decision, bool) {
 		due := !c.OrphanedAt.IsZero() && s.opts.Now().Sub(c.OrphanedAt) > s.opts.OrphanTTL
-		return decision{next: record{tomb: tombstoneOf(&c, EventExpiredOrphan)}}, due
+		return decision{next: record{tomb: tombstoneOf(&c, EventOrphanExpired)}}, due
 	})
 }

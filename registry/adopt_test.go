@@ -118,11 +118,11 @@ func TestOrphanEndsAfterItsTime(t *testing.T) {
 	r.bury(a)
 	eventually(t, "removed", func() bool { return c.get("u1") == nil })
 	eventually(t, "told", c.told)
-	orphaned, ended := c.events.of("u1", EventOrphaned), c.events.of("u1", EventExpiredOrphan)
+	orphaned, ended := c.events.of("u1", EventOrphaned), c.events.of("u1", EventOrphanExpired)
 	if len(orphaned) != 1 || len(ended) != 1 {
 		t.Fatalf("told %+v and %+v", orphaned, ended)
 	}
-	if _, tombs, _ := r.stored(); tombs[key("u1")] == nil || tombs[key("u1")].Reason != EventExpiredOrphan {
+	if _, tombs, _ := r.stored(); tombs[key("u1")] == nil || tombs[key("u1")].Reason != EventOrphanExpired {
 		t.Errorf("etcd holds %+v", tombs[key("u1")])
 	}
 	r.agree(c)

@@ -14,8 +14,8 @@ import (
 	"github.com/grayfed/grayfed/registry/disk"
 )
 
-// keepCache writes the view to the cache file when it has changed, and once more when ctx ends.
-func (r *Registry) keepCache(ctx context.Context) {
+// saveCacheLoop writes the view to the cache file when it has changed, and once more when ctx ends.
+func (r *Registry) saveCacheLoop(ctx context.Context) {
 	var saved uint64
 	for running := r.opts.CachePath != ""; running; {
 		running = wait.Sleep(ctx, r.timing.CacheEvery)

@@ -86,17 +86,17 @@ func TestCachedViewRemovesNothing(t *testing.T) {
 	a.run()
 	<-a.Ready()
 	a.mu.Lock()
-	for k, held := range a.view.beats {
+	for k, held := range a.view.heartbeats {
 		held.until = time.Now().Add(-time.Hour)
-		a.view.beats[k] = held
+		a.view.heartbeats[k] = held
 	}
 	a.mu.Unlock()
-	if lapsed, _ := a.lapsed(time.Now()); len(lapsed) != 0 {
+	if lapsed, _ := a.findExpired(time.Now()); len(lapsed) != 0 {
 		t.Errorf("%d are to be removed", len(lapsed))
 	}
 	a.gate.reopen(r.etcd)
 	eventually(t, "synced", func() bool { return a.Status().Synced })
-	if lapsed, _ := a.lapsed(time.Now()); len(lapsed) != 0 || a.get("u1") == nil {
+	if lapsed, _ := a.findExpired(time.Now()); len(lapsed) != 0 || a.get("u1") == nil {
 		t.Errorf("%d are to be removed, though their heartbeats could not be heard", len(lapsed))
 	}
 }

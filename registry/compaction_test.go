@@ -165,7 +165,7 @@ func TestEdgesRepairInTurn(t *testing.T) {
 			r := &Registry{self: id, view: newView(id), timing: Timing{SpaceTurn: turn}}
 			r.view.edges["b"] = knownEdge{}
 			r.view.owned["a"], r.view.owned["c"] = 1, 1
-			if want := int(full/turn)%len(ids) == n; r.hasTurn(full) != want {
+			if want := int(full/turn)%len(ids) == n; r.hasRepairTurn(full) != want {
 				t.Errorf("after %s, turn of %s: %t", full, id, !want)
 			}
 		}

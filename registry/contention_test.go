@@ -222,7 +222,7 @@ func TestWritesThatAlwaysConflictEnd(t *testing.T) {
 			return decision{next: record{instance: current.instance}}, nil
 		},
 	})
-	if !errors.Is(err, ErrConflict) || tries != maxTries {
+	if !errors.Is(err, ErrConflict) || tries != maxAttempts {
 		t.Errorf("%d tries, %v", tries, err)
 	}
 }

@@ -17,7 +17,7 @@ func (r *Registry) holdEdge(ctx context.Context) error {
 	}
 	claim := etcd.Claim{
 		Client: r.client, Key: r.keys.edge(r.self), Value: string(value), TTL: r.timing.EdgeLease, Lease: r.lease,
-		Conflict: r.checkIncarnation, OnError: r.failed, Backoff: r.backoff(), Log: r.log.With("edge", r.self),
+		Conflict: r.checkIncarnation, OnError: r.recordFailure, Backoff: r.backoff(), Log: r.log.With("edge", r.self),
 	}
 	return claim.Run(ctx)
 }
@@ -58,9 +58,9 @@ func (r *Registry) ownerState(id string) ownerState {
 	return ownerAlive
 }
 
-// hasTurn reports whether this edge may repair a database that has been full for some time. Edges
+// hasRepairTurn reports whether this edge may repair a database that has been full for some time. Edges
 // that own instances count without a lease too: they may have lost it, and a full etcd grants none.
-func (r *Registry) hasTurn(full time.Duration) bool {
+func (r *Registry) hasRepairTurn(full time.Duration) bool {
 	edges := map[string]bool{r.self: true}
 	r.mu.Lock()
 	for id := range r.view.edges {

@@ -10,7 +10,7 @@ import (
 // EventKind says what happened to an instance.
 type EventKind string
 
-// The kinds. Those up to EventExpiredOrphan are seen by every edge, in etcd's
+// The kinds. Those up to EventOrphanExpired are seen by every edge, in etcd's
 // order; the others only by the edge that made the write.
 const (
 	EventRegistered    EventKind = "registered"
@@ -23,7 +23,7 @@ const (
 	EventResumed       EventKind = "resumed"  // a heartbeat of it was accepted again
 	EventDeregistered  EventKind = "deregistered"
 	EventExpired       EventKind = "expired"        // its heartbeats ended
-	EventExpiredOrphan EventKind = "orphan-expired" // orphaned for the orphan TTL
+	EventOrphanExpired EventKind = "orphan-expired" // orphaned for the orphan TTL
 
 	// EventSuperseded: a write of this edge was overwritten, by another edge
 	// or by a concurrent write of this one.

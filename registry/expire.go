@@ -20,9 +20,9 @@ const (
 	unansweredProbes = 10
 )
 
-// expireLapsed removes this edge's instances that had no heartbeat for their TTL, or marks them as
+// expireLoop removes this edge's instances that had no heartbeat for their TTL, or marks them as
 // stale until their heartbeats resume.
-func (r *Registry) expireLapsed(ctx context.Context) {
+func (r *Registry) expireLoop(ctx context.Context) {
 	const longest = time.Second // the shortest TTL
 	delay, last := longest, time.Now()
 	for wait.Sleep(ctx, delay) {
@@ -31,27 +31,27 @@ func (r *Registry) expireLapsed(ctx context.Context) {
 			// This process was paused, so it has missed heartbeats.
 			r.log.Warn("process was paused, restarting the TTL of all instances", "pause", slept)
 			r.mu.Lock()
-			r.view.regrant(now)
+			r.view.restartTTLs(now)
 			r.mu.Unlock()
 		}
-		lapsed, next := r.lapsed(now)
-		eachOf(ctx, lapsed, func(l lapse) { r.settle(ctx, l) })
+		expired, next := r.findExpired(now)
+		forEach(ctx, expired, func(l verdict) { r.expireOrMark(ctx, l) })
 		last = time.Now()
 		delay = min(max(next.Sub(last), 10*time.Millisecond), longest)
 	}
 }
 
-// lapse is an instance whose heartbeats have ended, or have begun again.
-type lapse struct {
+// verdict is an instance whose heartbeats have ended, or have begun again.
+type verdict struct {
 	instance *federation.Instance
 	resumed  bool   // a heartbeat of a stale instance was accepted
 	keep     string // why it is kept as stale; "": it is removed
 	answers  bool   // it is kept only if it answers a probe
 }
 
-// lapsed returns this edge's instances that have to be removed or marked, and when the next TTL
+// findExpired returns this edge's instances that have to be removed or marked, and when the next TTL
 // ends.
-func (r *Registry) lapsed(now time.Time) (found []lapse, next time.Time) {
+func (r *Registry) findExpired(now time.Time) (found []verdict, next time.Time) {
 	next = now.Add(time.Minute)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,10 +59,10 @@ func (r *Registry) lapsed(now time.Time) (found []lapse, next time.Time) {
 	if !v.live {
 		return nil, next
 	}
-	var all silence
-	services := make(map[string]*silence)
-	hears := sync.OnceValue(func() bool { return v.hears(now) })
-	for key, b := range v.beats {
+	var all silenceCount
+	services := make(map[string]*silenceCount)
+	receives := sync.OnceValue(func() bool { return v.receivesHeartbeats(now) })
+	for key, b := range v.heartbeats {
 		i := v.instances[key]
 		if b.until.IsZero() || i == nil {
 			continue
@@ -70,52 +70,52 @@ func (r *Registry) lapsed(now time.Time) (found []lapse, next time.Time) {
 		if !i.Failed {
 			service := services[i.Service]
 			if service == nil {
-				service = new(silence)
+				service = new(silenceCount)
 				services[i.Service] = service
 			}
-			silent := b.silent(i, now) && b.unanswered == 0 && !b.isRefused(i, now)
+			silent := b.isSilent(i, now) && b.unanswered == 0 && !b.isRejected(i, now)
 			all.add(silent)
 			service.add(silent)
 		}
-		lapsed := !b.until.After(now)
+		expired := !b.until.After(now)
 		switch {
-		case lapsed && (!i.Stale || i.Failed || b.isGone(i, now, hears)), !lapsed && i.Stale:
-			found = append(found, lapse{instance: i, resumed: !lapsed})
-		case !lapsed && b.until.Before(next):
+		case expired && (!i.Stale || i.Failed || b.isGone(i, now, receives)), !expired && i.Stale:
+			found = append(found, verdict{instance: i, resumed: !expired})
+		case !expired && b.until.Before(next):
 			next = b.until
 		}
 	}
 	if len(found) > 0 {
-		v.findReasons(found, func(service string) bool { return all.ofMany() || services[service].ofMany() }, hears, now)
+		v.findReasons(found, func(service string) bool { return all.isWidespread() || services[service].isWidespread() }, receives, now)
 	}
 	return found, next
 }
 
-// silence counts instances that send heartbeats, and those of them that are silent.
-type silence struct{ total, silent int }
+// silenceCount counts instances that send heartbeats, and those of them that are silent.
+type silenceCount struct{ total, silent int }
 
-func (s *silence) add(silent bool) {
+func (s *silenceCount) add(silent bool) {
 	s.total++
 	if silent {
 		s.silent++
 	}
 }
 
-func (s *silence) ofMany() bool {
+func (s *silenceCount) isWidespread() bool {
 	return s.silent >= silentMinimum && 100*s.silent > silentPercent*s.total
 }
 
 // findReasons decides which expired instances are kept, and why. many reports whether too many
 // instances are silent for those of a service to be removed.
-func (v *view) findReasons(lapsed []lapse, many func(service string) bool, hears func() bool, now time.Time) {
-	active := sync.OnceValue(func() map[string]bool { return v.heardServices(now) })
-	for n := range lapsed {
-		l := &lapsed[n]
+func (v *view) findReasons(expired []verdict, many func(service string) bool, receives func() bool, now time.Time) {
+	active := sync.OnceValue(func() map[string]bool { return v.activeServices(now) })
+	for n := range expired {
+		l := &expired[n]
 		i := l.instance
-		b := v.beats[i.Key]
+		b := v.heartbeats[i.Key]
 		switch {
-		case l.resumed, i.Failed, i.Stale, b.isGone(i, now, hears):
-		case b.isRefused(i, now):
+		case l.resumed, i.Failed, i.Stale, b.isGone(i, now, receives):
+		case b.isRejected(i, now):
 			l.keep = "its heartbeats are rejected: check its token"
 		case many(i.Service):
 			l.keep = "many instances fell silent at once: check the network between them and this edge"
@@ -125,52 +125,52 @@ func (v *view) findReasons(lapsed []lapse, many func(service string) bool, hears
 	}
 }
 
-// silent reports whether a heartbeat is overdue. Heartbeats are expected three times per TTL, or at
+// isSilent reports whether a heartbeat is overdue. Heartbeats are expected three times per TTL, or at
 // the interval between the last two.
-func (b beat) silent(i *federation.Instance, now time.Time) bool {
+func (b liveness) isSilent(i *federation.Instance, now time.Time) bool {
 	ttl := time.Duration(i.TTL)
-	return !b.until.After(now) || now.Sub(b.until.Add(-ttl)) > max(ttl/2, b.pause*5/4)
+	return !b.until.After(now) || now.Sub(b.until.Add(-ttl)) > max(ttl/2, b.interval*5/4)
 }
 
-// isRefused reports whether heartbeats of an instance arrive and are rejected. Such an instance
+// isRejected reports whether heartbeats of an instance arrive and are rejected. Such an instance
 // is not silent.
-func (b beat) isRefused(i *federation.Instance, now time.Time) bool {
+func (b liveness) isRejected(i *federation.Instance, now time.Time) bool {
 	return now.Sub(b.rejected) < time.Duration(i.TTL)
 }
 
 // isGone reports whether a silent instance has certainly ended. Either another instance has its
 // address, or the address was down and has answered again for a TTL while only other instances sent
 // heartbeats. Any program may be answering there.
-func (b beat) isGone(i *federation.Instance, now time.Time, hears func() bool) bool {
-	return !b.isRefused(i, now) && (b.replaced || !b.returned.IsZero() && now.Sub(b.returned) >= time.Duration(i.TTL) && hears())
+func (b liveness) isGone(i *federation.Instance, now time.Time, receives func() bool) bool {
+	return !b.isRejected(i, now) && (b.replaced || !b.returned.IsZero() && now.Sub(b.returned) >= time.Duration(i.TTL) && receives())
 }
 
-// hears reports whether heartbeats get through to this edge: an instance has sent two within its TTL.
-func (v *view) hears(now time.Time) bool {
-	for key, b := range v.beats {
+// receivesHeartbeats reports whether heartbeats get through to this edge: an instance has sent two within its TTL.
+func (v *view) receivesHeartbeats(now time.Time) bool {
+	for key, b := range v.heartbeats {
 		i := v.instances[key]
-		if i != nil && !b.until.IsZero() && b.pause > 0 && b.pause < time.Duration(i.TTL) && !b.silent(i, now) {
+		if i != nil && !b.until.IsZero() && b.interval > 0 && b.interval < time.Duration(i.TTL) && !b.isSilent(i, now) {
 			return true
 		}
 	}
 	return false
 }
 
-// heardServices returns the services with a usable instance that sends heartbeats to this edge or
+// activeServices returns the services with a usable instance that sends heartbeats to this edge or
 // needs none.
-func (v *view) heardServices(now time.Time) map[string]bool {
+func (v *view) activeServices(now time.Time) map[string]bool {
 	services := make(map[string]bool)
-	for key, b := range v.beats {
+	for key, b := range v.heartbeats {
 		i := v.instances[key]
-		if i != nil && !i.Stale && !i.Failed && !i.Draining && (b.until.IsZero() || !b.silent(i, now)) {
+		if i != nil && !i.Stale && !i.Failed && !i.Draining && (b.until.IsZero() || !b.isSilent(i, now)) {
 			services[i.Service] = true
 		}
 	}
 	return services
 }
 
-// settle removes or marks one instance.
-func (r *Registry) settle(ctx context.Context, l lapse) {
+// expireOrMark removes or marks one instance.
+func (r *Registry) expireOrMark(ctx context.Context, l verdict) {
 	if l.resumed || l.keep != "" && (!l.answers || r.probe(ctx, l.instance)) {
 		r.markStale(ctx, l.instance, !l.resumed, l.keep)
 	} else {
@@ -185,7 +185,7 @@ func (r *Registry) markStale(ctx context.Context, i *federation.Instance, stale 
 		action = "mark as stale"
 	}
 	_, marked := r.maintain(ctx, i, action, func(c federation.Instance, _ map[string]bool) (decision, bool) {
-		due := c.Owner == r.self && c.Stale != stale && r.isLapsed(i.Key) == stale
+		due := c.Owner == r.self && c.Stale != stale && r.isExpired(i.Key) == stale
 		c.Stale = stale
 		return decision{next: record{instance: &c}}, due
 	})
@@ -202,13 +202,13 @@ func (r *Registry) markStale(ctx context.Context, i *federation.Instance, stale 
 func (r *Registry) probeStale(ctx context.Context, i *federation.Instance) {
 	answers := r.probe(ctx, i)
 	r.mu.Lock()
-	b, own := r.view.beats[i.Key]
+	b, own := r.view.heartbeats[i.Key]
 	b.unanswered++
 	if answers {
 		b.unanswered = 0
 	}
 	if own {
-		r.view.beats[i.Key] = b
+		r.view.heartbeats[i.Key] = b
 	}
 	r.mu.Unlock()
 	if b.unanswered >= unansweredProbes {
@@ -227,7 +227,7 @@ func (r *Registry) probe(ctx context.Context, i *federation.Instance) bool {
 func (r *Registry) expire(ctx context.Context, i *federation.Instance) {
 	after, _ := r.maintain(ctx, i, "expire", func(c federation.Instance, _ map[string]bool) (decision, bool) {
 		markedSince := c.Stale && !i.Stale
-		return decision{next: record{tomb: tombstoneOf(&c, EventExpired)}}, c.Owner == r.self && r.isLapsed(i.Key) && !markedSince
+		return decision{next: record{tomb: tombstoneOf(&c, EventExpired)}}, c.Owner == r.self && r.isExpired(i.Key) && !markedSince
 	})
 	if after.tomb != nil {
 		r.counters.expired.Add(1)
@@ -235,9 +235,9 @@ func (r *Registry) expire(ctx context.Context, i *federation.Instance) {
 	}
 }
 
-func (r *Registry) isLapsed(key federation.Key) bool {
+func (r *Registry) isExpired(key federation.Key) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	held, ok := r.view.beats[key]
-	return ok && !held.until.IsZero() && !held.until.After(time.Now())
+	beat, ok := r.view.heartbeats[key]
+	return ok && !beat.until.IsZero() && !beat.until.After(time.Now())
 }

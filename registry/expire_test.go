@@ -37,7 +37,7 @@ func (h *holding) observe(id string, status federation.HealthStatus, at time.Dur
 // the reason to keep them.
 func (h *holding) verdicts(at time.Duration) map[string]string {
 	found := make(map[string]string)
-	lapsed, _ := h.lapsed(h.start.Add(at))
+	lapsed, _ := h.findExpired(h.start.Add(at))
 	for _, l := range lapsed {
 		switch {
 		case l.resumed:
@@ -146,9 +146,9 @@ func TestRejectedHeartbeatsForTenMinutes(t *testing.T) {
 	for at := time.Duration(0); at < 10*time.Minute; at += time.Second {
 		for n := range count {
 			if k := key(fmt.Sprintf("u%d", n)); (int(at/time.Second)+n)%5 == 0 {
-				held := h.view.beats[k]
+				held := h.view.heartbeats[k]
 				held.rejected = h.start.Add(at)
-				h.view.beats[k] = held
+				h.view.heartbeats[k] = held
 			}
 		}
 		for id, verdict := range h.verdicts(at) {
@@ -181,9 +181,9 @@ func TestRejectedHeartbeatsAreNotSilence(t *testing.T) {
 		k := key(fmt.Sprintf("u%d", n))
 		switch {
 		case n < 6:
-			held := h.view.beats[k]
+			held := h.view.heartbeats[k]
 			held.rejected = h.start.Add(now - time.Second)
-			h.view.beats[k] = held
+			h.view.heartbeats[k] = held
 		case n < 19:
 			h.heartbeat(k.ID, now-time.Second)
 		}
@@ -278,7 +278,7 @@ func TestRegistrationsAreHeartbeats(t *testing.T) {
 		n.put(instance("u1", "az1"))
 		eventually(t, "known", n.has("u1"))
 		n.mu.Lock()
-		hears := n.view.hears(time.Now())
+		hears := n.view.receivesHeartbeats(time.Now())
 		n.mu.Unlock()
 		if hears != want {
 			t.Errorf("heartbeats get through: %t, want %t", hears, want)
@@ -321,7 +321,7 @@ func TestAdoptedOrphanMustSendHeartbeats(t *testing.T) {
 			if watchFirst {
 				h.view.put(&adopted, h.start)
 			}
-			h.granted(&adopted, &i)
+			h.startTTL(&adopted, &i)
 			h.view.put(&adopted, h.start)
 			if beats {
 				h.heartbeat("u1", time.Second)
@@ -385,8 +385,8 @@ func TestStaleInstanceBesideItsSuccessor(t *testing.T) {
 	next := *h.view.instances[key("u1")]
 	next.ID, next.Stale, next.Owner, next.Revision = "next", false, "b", 2
 	h.view.put(&next, h.start)
-	s := sweeper{Registry: h.Registry, found: make(map[federation.Key]*stray)}
-	s.look(h.start)
+	s := sweeper{Registry: h.Registry, found: make(map[federation.Key]*candidate)}
+	s.scan(h.start)
 	if !s.found[key("u1")].replaced || s.found[key("u2")].replaced {
 		t.Errorf("replaced: u1 %v, u2 %v", s.found[key("u1")].replaced, s.found[key("u2")].replaced)
 	}

@@ -22,7 +22,7 @@ import (
 func (r *Registry) Heartbeat(ctx context.Context, key federation.Key) error {
 	own, err := r.heartbeat(ctx, key)
 	if own && !r.lease.Held() {
-		err = cmp.Or(err, r.relayOn(ctx, key))
+		err = cmp.Or(err, r.relayHeartbeat(ctx, key))
 	}
 	return err
 }
@@ -34,7 +34,7 @@ func (r *Registry) heartbeat(ctx context.Context, key federation.Key) (own bool,
 		return false, fmt.Errorf("heartbeat of %s, whose registration was dropped: %w", key, ErrNotFound)
 	}
 	own = r.refresh(key)
-	if i != nil && i.Failed && r.pending.held(key) == nil {
+	if i != nil && i.Failed && r.pending.newest(key) == nil {
 		// The view may be outdated. If etcd cannot confirm the failure, the heartbeat counts.
 		if stored, err := r.lookUp(ctx, key); err == nil && stored.Failed {
 			return own, fmt.Errorf("heartbeat of %s, which is reported as failed: %w", key, ErrNotFound)
@@ -43,11 +43,11 @@ func (r *Registry) heartbeat(ctx context.Context, key federation.Key) (own bool,
 	if own {
 		return true, nil
 	}
-	return false, r.beatOfAnother(ctx, key, i)
+	return false, r.forwardOrAdopt(ctx, key, i)
 }
 
-// beatOfAnother handles the heartbeat of another edge's instance. i is nil if the view lacks it.
-func (r *Registry) beatOfAnother(ctx context.Context, key federation.Key, i *federation.Instance) error {
+// forwardOrAdopt handles the heartbeat of another edge's instance. i is nil if the view lacks it.
+func (r *Registry) forwardOrAdopt(ctx context.Context, key federation.Key, i *federation.Instance) error {
 	if i == nil {
 		// Registered a moment ago at another edge, or not at all.
 		var err error
@@ -59,16 +59,16 @@ func (r *Registry) beatOfAnother(ctx context.Context, key federation.Key, i *fed
 		return nil // the watch is about to deliver it, with a full TTL
 	}
 	ownerLives := i.OrphanedAt.IsZero() && r.ownerState(i.Owner) == ownerAlive
-	if ownerLives && (!r.returnsHome(i) || !r.lease.Held()) {
-		return r.passOn(ctx, i.Owner, key)
+	if ownerLives && (!r.isCloserThanOwner(i) || !r.lease.Held()) {
+		return r.forwardHeartbeat(ctx, i.Owner, key)
 	}
 	err := r.adopt(ctx, i, "heartbeat")
 	var owned *OwnedError
 	switch {
 	case errors.As(err, &owned): // another edge was faster
-		return r.passOn(ctx, owned.Owner, key)
+		return r.forwardHeartbeat(ctx, owned.Owner, key)
 	case err != nil && ownerLives: // the owner can still accept the heartbeat
-		return r.passOn(ctx, i.Owner, key)
+		return r.forwardHeartbeat(ctx, i.Owner, key)
 	}
 	return err
 }
@@ -98,7 +98,7 @@ func (r *Registry) lookUp(ctx context.Context, key federation.Key) (*federation.
 	return got.instance, nil
 }
 
-func (r *Registry) passOn(ctx context.Context, owner string, key federation.Key) error {
+func (r *Registry) forwardHeartbeat(ctx context.Context, owner string, key federation.Key) error {
 	forward := r.forward.Load()
 	if forward == nil {
 		return fmt.Errorf("heartbeat of %s: %w: no connection to edge %s, which owns it", key, ErrUnavailable, owner)
@@ -114,7 +114,7 @@ func (r *Registry) passOn(ctx context.Context, owner string, key federation.Key)
 // the owner, it counts and drops the heartbeat: the other edge will soon see the new owner.
 func (r *Registry) HeartbeatFromPeer(key federation.Key) {
 	if !r.refresh(key) {
-		r.counters.strayBeats.Add(1)
+		r.counters.misdirected.Add(1)
 	}
 }
 
@@ -129,7 +129,7 @@ func (r *Registry) refresh(key federation.Key) (own bool) {
 // owner then keeps the instance as stale. Nothing else follows, since anybody can send such a
 // heartbeat. It does not block.
 func (r *Registry) RejectedHeartbeat(key federation.Key) {
-	r.counters.refusedBeats.Add(1)
+	r.counters.rejectedHeartbeats.Add(1)
 	if r.RejectedHeartbeatFromPeer(key) {
 		return
 	}
@@ -144,10 +144,10 @@ func (r *Registry) RejectedHeartbeat(key federation.Key) {
 func (r *Registry) RejectedHeartbeatFromPeer(key federation.Key) (own bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	held, own := r.view.beats[key]
+	beat, own := r.view.heartbeats[key]
 	if own {
-		held.rejected = time.Now()
-		r.view.beats[key] = held
+		beat.rejected = time.Now()
+		r.view.heartbeats[key] = beat
 	}
 	return own
 }
@@ -158,15 +158,15 @@ func (r *Registry) ObserveHealth(records []federation.HealthRecord) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for n := range records {
-		held, own := r.view.beats[records[n].Subject]
+		beat, own := r.view.heartbeats[records[n].Subject]
 		switch {
 		case !own, records[n].Status == federation.HealthUnknown:
 			continue
 		case records[n].Status == federation.Unhealthy && !records[n].Answers:
-			held.down, held.returned = true, time.Time{}
-		case held.down && held.returned.IsZero():
-			held.returned = records[n].Received
+			beat.down, beat.returned = true, time.Time{}
+		case beat.down && beat.returned.IsZero():
+			beat.returned = records[n].Received
 		}
-		r.view.beats[records[n].Subject] = held
+		r.view.heartbeats[records[n].Subject] = beat
 	}
 }

@@ -205,8 +205,8 @@ func TestHeartbeats(t *testing.T) {
 		t.Errorf("status %+v", s)
 	}
 	b.HeartbeatFromPeer(key("own"))
-	if b.counters.strayBeats.Load() != 1 {
-		t.Errorf("a heartbeat for somebody else's instance counted as %d", b.counters.strayBeats.Load())
+	if b.counters.misdirected.Load() != 1 {
+		t.Errorf("a heartbeat for somebody else's instance counted as %d", b.counters.misdirected.Load())
 	}
 }
 

@@ -147,18 +147,18 @@ func (r *Registry) accept(l *listing, rolledBack bool) {
 	before := r.view
 	next := newView(r.self)
 	next.Position, next.live, next.changes = l.Position, true, before.changes+1
-	next.beats, next.mark = before.beats, l.mark
+	next.heartbeats, next.mark = before.heartbeats, l.mark
 	rolledBack = rolledBack || before.IsLost(l.Cluster, l.Revision) || l.mark != 0 && l.mark < before.mark
 	if rolledBack {
-		for key, held := range next.beats {
-			held.mod = 0 // old revisions mean nothing now
-			next.beats[key] = held
+		for key, beat := range next.heartbeats {
+			beat.mod = 0 // old revisions mean nothing now
+			next.heartbeats[key] = beat
 		}
 		r.lease.Recheck() // this edge's key is probably lost as well
 	}
 	if l.keepLost(before.instances, rolledBack) > 0 {
 		next.cached = before.cached || !before.live
-		wait.Wake(r.lostKick)
+		wait.Wake(r.wakeRestore)
 	}
 	for key := range l.broken {
 		// The last readable value stays.
@@ -179,23 +179,23 @@ func (r *Registry) accept(l *listing, rolledBack bool) {
 		old := before.instances[i.Key]
 		next.instances[i.Key] = i
 		next.count(i, 1)
-		next.own(i, old, now)
+		next.track(i, old, now)
 		if before.live && i.Revision != 0 && (old == nil || old.Fingerprint != i.Fingerprint) {
 			events = r.appendEvents(events, old, i, nil, i.Revision)
 		}
 	}
 	if before.live {
 		for _, i := range l.instances {
-			next.replaceOthers(i, before.instances[i.Key])
+			next.markReplaced(i, before.instances[i.Key])
 		}
 	}
-	for key, held := range next.beats {
-		if next.instances[key] == nil && held.mod <= l.Revision {
-			delete(next.beats, key)
+	for key, beat := range next.heartbeats {
+		if next.instances[key] == nil && beat.mod <= l.Revision {
+			delete(next.heartbeats, key)
 		}
 	}
 	if !before.live {
-		next.regrant(now)
+		next.restartTTLs(now)
 	}
 	for key, old := range before.instances {
 		if next.instances[key] == nil && before.live {
@@ -209,9 +209,9 @@ func (r *Registry) accept(l *listing, rolledBack bool) {
 
 	r.publish(l, before.edges, next.edges)
 	r.emit(events...)
-	r.confirmed()
+	r.recordConfirmation()
 	r.markReady()
-	wait.Wake(r.sweepKick)
+	wait.Wake(r.wakeSweep)
 	r.log.Info("registry listed", "instances", len(l.instances), "edges", len(l.edges), "revision", l.Revision)
 }
 

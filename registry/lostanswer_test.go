@@ -99,15 +99,15 @@ func TestLostTryThatArrivesLate(t *testing.T) {
 	a, b := r.start("a", "az1", "east", brief, lasting), r.start("b", "az2", "east")
 	a.registers("u1")
 	r.agree(a, b)
-	var known tries
+	var known attempts
 	var made int64
 	w := write{action: "test"}
 	w.decide = func(current record, _ map[string]bool) (decision, error) {
 		switch {
-		case known.lost == nil:
+		case known.unanswered == nil:
 			a.gate.shut()
 		case made == 0:
-			after, won, err := a.swap(t.Context(), key("u1"), &tries{id: known.id, slot: known.slot}, known.lost, nil)
+			after, won, err := a.swap(t.Context(), key("u1"), &attempts{id: known.id, slot: known.slot}, known.unanswered, nil)
 			if err != nil || !won {
 				t.Errorf("the late try: %t, %v", won, err)
 			}
@@ -127,7 +127,7 @@ func TestLostTryThatArrivesLate(t *testing.T) {
 		defer cancel()
 		return a.resume(ctx, key("u1"), w, &known)
 	}
-	if _, err := try(); !errors.Is(err, ErrUnavailable) || known.lost == nil {
+	if _, err := try(); !errors.Is(err, ErrUnavailable) || known.unanswered == nil {
 		t.Fatalf("without etcd: %v", err)
 	}
 	a.gate.reopen(r.etcd)
@@ -217,8 +217,8 @@ func TestLostChangeBeforeAQueuedRemoval(t *testing.T) {
 		t.Fatalf("queued %v, %v", queued, err)
 	}
 	drain := change{update: federation.InstanceUpdate{Draining: new(true)}}
-	for lost, want := range map[*try]error{nil: ErrNotFound, {}: ErrUnavailable} {
-		if _, err := a.later(key("u1"), "drain", PutOptions{}, ErrUnavailable, drain, &tries{lost: lost}); !errors.Is(err, want) {
+	for lost, want := range map[*attempt]error{nil: ErrNotFound, {}: ErrUnavailable} {
+		if _, err := a.enqueue(key("u1"), "drain", PutOptions{}, ErrUnavailable, drain, &attempts{unanswered: lost}); !errors.Is(err, want) {
 			t.Errorf("lost %v: %v, want %v", lost != nil, err, want)
 		}
 	}
@@ -234,11 +234,11 @@ func TestTransactionArrivesTwice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent, err := a.newTry(write{action: "deregister"}, decision{next: record{tomb: tombstoneOf(current.instance, EventDeregistered)}}, current)
+	sent, err := a.newAttempt(write{action: "deregister"}, decision{next: record{tomb: tombstoneOf(current.instance, EventDeregistered)}}, current)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var own tries
+	var own attempts
 	a.slots.take(&own)
 	defer a.slots.release(&own)
 	for range 2 {

@@ -9,17 +9,17 @@ import (
 
 // counters only grow.
 type counters struct {
-	malformed    atomic.Uint64
-	conflicts    atomic.Uint64
-	relists      atomic.Uint64
-	adopted      atomic.Uint64
-	expired      atomic.Uint64
-	forwarded    atomic.Uint64
-	strayBeats   atomic.Uint64
-	relayedBeats atomic.Uint64
-	lostRelays   atomic.Uint64
-	refusedPlays atomic.Uint64
-	refusedBeats atomic.Uint64
+	malformed          atomic.Uint64
+	conflicts          atomic.Uint64
+	relists            atomic.Uint64
+	adopted            atomic.Uint64
+	expired            atomic.Uint64
+	forwarded          atomic.Uint64
+	misdirected        atomic.Uint64
+	relayed            atomic.Uint64
+	relayOverflows     atomic.Uint64
+	rejectedReplays    atomic.Uint64
+	rejectedHeartbeats atomic.Uint64
 }
 
 // newMetrics registers the metrics, unless reg is nil.
@@ -58,11 +58,11 @@ func newMetrics(reg prometheus.Registerer, r *Registry) error {
 	counter("grayfed_registry_adopted_instances_total", "Instances adopted by this edge.", c.adopted.Load)
 	counter("grayfed_registry_expired_instances_total", "Instances removed by this edge because their heartbeats ended.", c.expired.Load)
 	counter("grayfed_registry_forwarded_heartbeats_total", "Heartbeats forwarded to the owner.", c.forwarded.Load)
-	counter("grayfed_registry_misdirected_heartbeats_total", "Heartbeats forwarded to this edge for instances that it does not own.", c.strayBeats.Load)
-	counter("grayfed_registry_relayed_heartbeats_total", "Heartbeats relayed to another edge while this one had no lease.", c.relayedBeats.Load)
-	counter("grayfed_registry_rejected_heartbeats_total", "Heartbeats rejected by this edge, for their token for example.", c.refusedBeats.Load)
-	counter("grayfed_registry_relay_overflows_total", "Heartbeats relayed to this edge and dropped because too many waited.", c.lostRelays.Load)
-	counter("grayfed_registry_rejected_replays_total", "Queued writes dropped because the instance was removed, replaced or taken over since, or because they were too old.", c.refusedPlays.Load)
+	counter("grayfed_registry_misdirected_heartbeats_total", "Heartbeats forwarded to this edge for instances that it does not own.", c.misdirected.Load)
+	counter("grayfed_registry_relayed_heartbeats_total", "Heartbeats relayed to another edge while this one had no lease.", c.relayed.Load)
+	counter("grayfed_registry_rejected_heartbeats_total", "Heartbeats rejected by this edge, for their token for example.", c.rejectedHeartbeats.Load)
+	counter("grayfed_registry_relay_overflows_total", "Heartbeats relayed to this edge and dropped because too many waited.", c.relayOverflows.Load)
+	counter("grayfed_registry_rejected_replays_total", "Queued writes dropped because the instance was removed, replaced or taken over since, or because they were too old.", c.rejectedReplays.Load)
 	counter("grayfed_registry_queue_overflows_total", "Writes rejected because too many waited for etcd.", func() uint64 { _, overflow := r.pending.len(); return overflow })
 	return errors.Join(failed...)
 }

@@ -46,10 +46,10 @@ func (r *Registry) Register(ctx context.Context, i federation.Instance, opts Put
 	case stored.mod == 0: // queued, but still a heartbeat
 		r.refresh(i.Key)
 		if !r.lease.Held() {
-			_ = r.relayOn(ctx, i.Key) // an isolated edge has queued the registration too
+			_ = r.relayHeartbeat(ctx, i.Key) // an isolated edge has queued the registration too
 		}
 	case !unchanged || !r.refresh(i.Key):
-		r.granted(stored.instance, nil)
+		r.startTTL(stored.instance, nil)
 	}
 	r.pending.setDropped(i.Key, nil)
 	return *stored.instance, nil
@@ -59,15 +59,15 @@ func (r *Registry) decideRegister(ctx context.Context, i federation.Instance, cu
 	if errors.Is(current.broken, federation.ErrSchema) {
 		return decision{}, fmt.Errorf("register %s: stored %w", i.Key, current.broken)
 	}
-	absent, err := r.takenOver(current.instance, living)
-	if err != nil && !r.replaced(ctx, current.instance, &i) {
+	absent, err := r.checkOwner(current.instance, living)
+	if err != nil && !r.isReplaced(ctx, current.instance, &i) {
 		return decision{}, fmt.Errorf("register %s: %w", i.Key, err)
 	}
 	next := change{registered: &i}.apply(current)
 	// Some programs register instead of sending heartbeats: then the last write was the same registration.
 	// An instance whose TTL is over is written anyway, since it may be about to be removed.
 	if now := current.instance; now != nil && now.Revision != 0 && now.Owner == r.self && now.Stamp == now.Registration &&
-		sameState(now, next.instance) && !r.isLapsed(i.Key) {
+		sameState(now, next.instance) && !r.isExpired(i.Key) {
 		return decision{}, errUnchanged
 	}
 	return decision{next: next, absent: absent}, nil
@@ -94,9 +94,9 @@ func precondition(current record, opts PutOptions) error {
 	return fmt.Errorf("%w: found %s, wanted %d", ErrPreconditionFailed, found, opts.IfMatch)
 }
 
-// granted starts the TTL of an instance that this edge has just written. before is its state before
+// startTTL starts the TTL of an instance that this edge has just written. before is its state before
 // an adoption, nil for a registration. It is an argument because the view may have i already.
-func (r *Registry) granted(i, before *federation.Instance) {
+func (r *Registry) startTTL(i, before *federation.Instance) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known := r.view.instances[i.Key]
@@ -104,7 +104,7 @@ func (r *Registry) granted(i, before *federation.Instance) {
 	if known != nil && known.Revision > i.Revision || known == nil && r.view.Revision >= i.Revision {
 		return
 	}
-	r.view.beats[i.Key] = grant(i, before, time.Now())
+	r.view.heartbeats[i.Key] = newLiveness(i, before, time.Now())
 }
 
 // Deregister replaces an instance with a tombstone, whoever owns it, or returns ErrNotFound. If
@@ -134,7 +134,7 @@ func (r *Registry) Update(ctx context.Context, key federation.Key, update federa
 func (r *Registry) submit(ctx context.Context, key federation.Key, action string, opts PutOptions, c change) (stored record, unchanged bool, err error) {
 	call, cancel := context.WithTimeout(ctx, r.timing.Write)
 	defer cancel()
-	var t tries
+	var t attempts
 	defer r.slots.release(&t)
 	w := write{action: action, author: opts.Author, allow: opts.Allow, replaces: c.registered != nil}
 	w.decide = func(current record, living map[string]bool) (d decision, err error) {
@@ -156,13 +156,13 @@ func (r *Registry) submit(ctx context.Context, key federation.Key, action string
 		err = r.waitForLease(call, action, key)
 	}
 	if err == nil {
-		stored, err = r.afterQueued(call, key, &t, w)
+		stored, err = r.writeAfterQueued(call, key, &t, w)
 	}
 	switch {
 	case err == nil && stored.tomb != nil:
 		r.disown(key, stored.mod)
 	case errors.Is(err, ErrUnavailable) && ctx.Err() == nil && opts.IfMatch == 0:
-		stored, err = r.later(key, action, opts, err, c, &t)
+		stored, err = r.enqueue(key, action, opts, err, c, &t)
 	}
 	return stored, unchanged, err
 }
@@ -178,7 +178,7 @@ func (r *Registry) waitForLease(ctx context.Context, action string, key federati
 func (r *Registry) disown(key federation.Key, revision int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.view.beats[key].mod <= revision {
-		delete(r.view.beats, key)
+	if r.view.heartbeats[key].mod <= revision {
+		delete(r.view.heartbeats, key)
 	}
 }

@@ -17,24 +17,24 @@ const maxQueued = 10_000
 
 // queuedWrite is a write that was accepted while etcd did not answer.
 type queuedWrite struct {
-	key    federation.Key
-	stamp  federation.Stamp // of when it was accepted
-	taken  time.Time        // wall clock: the monotonic one stops during a suspend
-	action string
-	author string
-	change change
-	seen   *federation.Instance // the instance when the write was accepted, or nil
-	next   record               // the record that the client was promised
-	tries  tries
-	line   []byte        // of the file
-	turn   chan struct{} // 1-buffered: held during a replay
-	closed bool          // queue's mu; an attempt is in flight or unanswered, so nothing can be merged
+	key      federation.Key
+	stamp    federation.Stamp // of when it was accepted
+	accepted time.Time        // wall clock: the monotonic one stops during a suspend
+	action   string
+	author   string
+	change   change
+	seen     *federation.Instance // the instance when the write was accepted, or nil
+	next     record               // the record that the client was promised
+	tries    attempts
+	line     []byte        // of the file
+	turn     chan struct{} // 1-buffered: held during a replay
+	closed   bool          // queue's mu; an attempt is in flight or unanswered, so nothing can be merged
 }
 
 // replayQueue holds each key's writes in order. A change is merged into the last write unless that
 // has been attempted, so a key rarely has more than two.
 type replayQueue struct {
-	kick    chan struct{} // 1-buffered: something was queued
+	added   chan struct{} // 1-buffered: something was queued
 	changed chan struct{} // 1-buffered: there are lines to write
 	atRisk  atomic.Bool   // the last change is not on disk, and that was logged
 
@@ -49,7 +49,7 @@ type replayQueue struct {
 }
 
 func (q *replayQueue) init() {
-	q.kick, q.changed, q.saved = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
+	q.added, q.changed, q.saved = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
 	close(q.saved)
 	q.writes, q.services = make(map[federation.Key][]*queuedWrite), make(map[string]int)
 	q.dropped = make(map[federation.Key]*federation.Instance)
@@ -71,8 +71,8 @@ func (q *replayQueue) first(key federation.Key) *queuedWrite {
 	return nil
 }
 
-// held returns the newest write of a key, nil if none waits.
-func (q *replayQueue) held(key federation.Key) *queuedWrite {
+// newest returns the newest write of a key, nil if none waits.
+func (q *replayQueue) newest(key federation.Key) *queuedWrite {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return last(q.writes[key])
@@ -87,11 +87,11 @@ func last(writes []*queuedWrite) *queuedWrite {
 
 // add queues w, which takes over t, or merges it into behind. behind is the key's newest write as
 // the caller saw it, or nil. add reports false if that is no longer the newest.
-func (q *replayQueue) add(behind, w *queuedWrite, t *tries) (bool, error) {
+func (q *replayQueue) add(behind, w *queuedWrite, t *attempts) (bool, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	all := q.writes[w.key]
-	merged := behind != nil && !behind.closed && t.lost == nil
+	merged := behind != nil && !behind.closed && t.unanswered == nil
 	switch {
 	case last(all) != behind:
 		return false, nil
@@ -102,7 +102,7 @@ func (q *replayQueue) add(behind, w *queuedWrite, t *tries) (bool, error) {
 		return false, fmt.Errorf("%s %s: %w: %d writes wait for etcd already, %d of them of this service",
 			w.action, w.key, ErrUnavailable, q.count, q.services[w.key.Service])
 	default:
-		w.closed, w.tries = t.lost != nil, *t
+		w.closed, w.tries = t.unanswered != nil, *t
 	}
 	var err error
 	if w.line, err = w.encode(); err != nil {
@@ -111,11 +111,11 @@ func (q *replayQueue) add(behind, w *queuedWrite, t *tries) (bool, error) {
 	if merged {
 		all[len(all)-1] = w
 	} else {
-		q.writes[w.key], *t = append(all, w), tries{}
+		q.writes[w.key], *t = append(all, w), attempts{}
 		q.addCount(w.key, 1)
 	}
 	q.log(w.line)
-	wait.Wake(q.kick)
+	wait.Wake(q.added)
 	return true, nil
 }
 
@@ -144,7 +144,7 @@ func (q *replayQueue) end(w *queuedWrite, decided bool) {
 	defer q.mu.Unlock()
 	switch all := q.writes[w.key]; {
 	case !decided:
-		w.closed = w.tries.lost != nil
+		w.closed = w.tries.unanswered != nil
 		return
 	case len(all) == 1:
 		delete(q.writes, w.key)

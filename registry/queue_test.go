@@ -22,7 +22,7 @@ func TestQueueIsBounded(t *testing.T) {
 	}
 	add := func(n int) error {
 		w := write(n)
-		_, err := q.add(q.held(w.key), w, new(tries))
+		_, err := q.add(q.newest(w.key), w, new(attempts))
 		return err
 	}
 	const most = maxQueued / 2 // of one service
@@ -38,7 +38,7 @@ func TestQueueIsBounded(t *testing.T) {
 		t.Errorf("another write of a key that waits: %v", err)
 	}
 	// A writer that did not see what waits has to look again.
-	if added, err := q.add(nil, write(7), new(tries)); added || err != nil {
+	if added, err := q.add(nil, write(7), new(attempts)); added || err != nil {
 		t.Errorf("added %v, %v", added, err)
 	}
 	first := q.first(key("u7"))
@@ -82,7 +82,7 @@ func TestQueueHasRoomForOtherServices(t *testing.T) {
 	add := func(service string, n int) error {
 		k := federation.Key{Service: service, ID: fmt.Sprintf("i%d", n)}
 		w := &queuedWrite{key: k, stamp: federation.Stamp{Lamport: 1, Origin: "a"}, change: change{removed: true}, seen: new(instance("u1", "az1"))}
-		_, err := q.add(q.held(k), w, &tries{id: uint64(q.count + 1)})
+		_, err := q.add(q.newest(k), w, &attempts{id: uint64(q.count + 1)})
 		return err
 	}
 	fill := func(service string) (added int) {

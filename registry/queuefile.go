@@ -37,7 +37,7 @@ type queuedLine struct {
 
 func (w *queuedWrite) encode() ([]byte, error) {
 	line, err := json.Marshal(queuedLine{
-		ID: w.tries.id, Slot: w.tries.slot, Key: w.key, Stamp: w.stamp, Taken: w.taken, Action: w.action, Author: w.author,
+		ID: w.tries.id, Slot: w.tries.slot, Key: w.key, Stamp: w.stamp, Taken: w.accepted, Action: w.action, Author: w.author,
 		Registered: w.change.registered, Removed: w.change.removed, Update: w.change.update, Seen: w.seen,
 	})
 	return append(line, '\n'), err
@@ -53,10 +53,10 @@ func decodeQueued(line []byte) (*queuedWrite, error) {
 		return nil, err
 	}
 	w := &queuedWrite{
-		key: l.Key, stamp: l.Stamp, taken: l.Taken, action: l.Action, author: l.Author,
+		key: l.Key, stamp: l.Stamp, accepted: l.Taken, action: l.Action, author: l.Author,
 		change: change{registered: l.Registered, removed: l.Removed, update: l.Update}, seen: l.Seen,
 		line: line, turn: make(chan struct{}, 1), closed: true,
-		tries: tries{id: l.ID, slot: l.Slot, lost: &try{mod: -1}},
+		tries: attempts{id: l.ID, slot: l.Slot, unanswered: &attempt{mod: -1}},
 	}
 	switch {
 	case l.ID == 0 || l.Slot >= maxSlot:
@@ -103,7 +103,7 @@ func (q *replayQueue) load(path string) (unreadable int, err error) {
 	for _, writes := range q.writes {
 		slices.SortFunc(writes, func(a, b *queuedWrite) int { return a.stamp.Compare(b.stamp) })
 	}
-	wait.Wake(q.kick)
+	wait.Wake(q.added)
 	return unreadable, err
 }
 
@@ -139,8 +139,8 @@ func (q *replayQueue) unsaved(replace bool) (lines [][]byte, whole bool, saved c
 	return lines, true, saved
 }
 
-// keepQueue writes the queue's changes to its file. All changes that are waiting share one sync.
-func (r *Registry) keepQueue(ctx context.Context) {
+// saveQueueLoop writes the queue's changes to its file. All changes that are waiting share one sync.
+func (r *Registry) saveQueueLoop(ctx context.Context) {
 	file := disk.Journal{Path: r.opts.QueuePath}
 	defer file.Close()
 	var again <-chan time.Time // set after a failed write

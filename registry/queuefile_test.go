@@ -179,7 +179,7 @@ func drains(t *testing.T, q *replayQueue, file *disk.Journal, id string, lamport
 		key: i.Key, stamp: federation.Stamp{Lamport: uint64(lamport), Origin: "a"}, author: strings.Repeat("x", 10_000),
 		change: change{update: federation.InstanceUpdate{Draining: new(true)}}, seen: &i,
 	}
-	if added, err := q.add(q.held(w.key), w, &tries{id: uint64(lamport)}); err != nil || !added {
+	if added, err := q.add(q.newest(w.key), w, &attempts{id: uint64(lamport)}); err != nil || !added {
 		t.Fatal(added, err)
 	}
 	lines, whole, _ := q.unsaved(file.NeedsRewrite())
@@ -278,10 +278,10 @@ func TestQueuedWritesKeepTheirSlots(t *testing.T) {
 	t.Parallel()
 	const high = minSlots + 5
 	var slots receiptSlots
-	slots.init([]*queuedWrite{{tries: tries{id: 1, slot: 7}}, {tries: tries{id: 2, slot: high}}})
+	slots.init([]*queuedWrite{{tries: attempts{id: 1, slot: 7}}, {tries: attempts{id: 2, slot: high}}})
 	taken := map[uint64]bool{7: true, high: true}
 	for range 2 * minSlots {
-		var next tries
+		var next attempts
 		slots.take(&next)
 		if taken[next.slot] {
 			t.Fatalf("slot %d has two writes", next.slot)

@@ -46,7 +46,7 @@ func (a *receiptSlots) init(queued []*queuedWrite) {
 }
 
 // take gives a write its slot and its id, unless it has them.
-func (a *receiptSlots) take(t *tries) {
+func (a *receiptSlots) take(t *attempts) {
 	if t.id != 0 {
 		return
 	}
@@ -63,12 +63,12 @@ func (a *receiptSlots) take(t *tries) {
 }
 
 // release frees a write's slot, even if its last attempt is unanswered.
-func (a *receiptSlots) release(t *tries) {
+func (a *receiptSlots) release(t *attempts) {
 	if t.id == 0 {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.free = append(a.free, t.slot)
-	*t = tries{}
+	*t = attempts{}
 }

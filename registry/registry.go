@@ -32,10 +32,10 @@ type Registry struct {
 	self   string
 	log    *slog.Logger
 
-	forward        atomic.Pointer[func(ctx context.Context, owner string, key federation.Key) error]
-	forwardRefused atomic.Pointer[func(ctx context.Context, owner string, key federation.Key) error]
-	relay          atomic.Pointer[func(ctx context.Context, key federation.Key) error]
-	edgeAlive      atomic.Pointer[func(id string) bool]
+	forward         atomic.Pointer[func(ctx context.Context, owner string, key federation.Key) error]
+	forwardRejected atomic.Pointer[func(ctx context.Context, owner string, key federation.Key) error]
+	relay           atomic.Pointer[func(ctx context.Context, key federation.Key) error]
+	edgeAlive       atomic.Pointer[func(id string) bool]
 
 	lease       *etcd.Lease
 	watched     etcd.Range
@@ -47,12 +47,12 @@ type Registry struct {
 	relayed     chan federation.Key
 	rejected    chan federation.Key // heartbeats of instances that another edge owns
 
-	ready     chan struct{} // closed when the sink has a first snapshot
-	markReady func()
-	sweepKick chan struct{} // 1-buffered
-	lostKick  chan struct{} // 1-buffered: etcd has lost instances
-	pending   replayQueue
-	counters  counters
+	ready       chan struct{} // closed when the sink has a first snapshot
+	markReady   func()
+	wakeSweep   chan struct{} // 1-buffered
+	wakeRestore chan struct{} // 1-buffered: etcd has lost instances
+	pending     replayQueue
+	counters    counters
 
 	names intern // since the last list; only follow uses it
 
@@ -77,8 +77,8 @@ func New(opts Options) (*Registry, error) {
 		relayed:     make(chan federation.Key, relayedQueue),
 		rejected:    make(chan federation.Key, relayedQueue),
 		ready:       make(chan struct{}),
-		sweepKick:   make(chan struct{}, 1),
-		lostKick:    make(chan struct{}, 1),
+		wakeSweep:   make(chan struct{}, 1),
+		wakeRestore: make(chan struct{}, 1),
 		historyTurn: time.NewTimer(0),
 		lease:       etcd.NewLease(),
 		view:        newView(opts.Self.ID),
@@ -110,7 +110,7 @@ func (r *Registry) SetForward(forward func(ctx context.Context, owner string, ke
 
 // SetForwardRejected sets the function that notifies an instance's owner of a rejected heartbeat.
 func (r *Registry) SetForwardRejected(forward func(ctx context.Context, owner string, key federation.Key) error) {
-	r.forwardRefused.Store(&forward)
+	r.forwardRejected.Store(&forward)
 }
 
 // SetEdgeAlive sets the function that reports whether gossip considers an edge alive. The instances
@@ -126,12 +126,12 @@ func (r *Registry) Run(ctx context.Context) error {
 	defer running.Wait()
 	defer cancel()
 	for _, loop := range []func(context.Context){
-		r.follow, r.expireLapsed, r.sweep, r.replayPending, r.restoreLost,
-		r.keepQueue, r.keepCache, r.takeRelayed, r.takeRefused, r.compactor.Run,
+		r.follow, r.expireLoop, r.sweep, r.replayPending, r.restoreLost,
+		r.saveQueueLoop, r.saveCacheLoop, r.handleRelayed, r.forwardRejections, r.compactor.Run,
 	} {
 		running.Go(func() { loop(ctx) })
 	}
-	running.Go(func() { r.compactor.Repair(ctx, r.timing.Space, r.hasTurn) })
+	running.Go(func() { r.compactor.Repair(ctx, r.timing.Space, r.hasRepairTurn) })
 	return r.holdEdge(ctx)
 }
 
@@ -191,7 +191,7 @@ func (r *Registry) Status() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.Synced, s.FromCache, s.Err = r.state.synced, r.state.fromCache, r.state.err
-	s.Revision, s.Instances, s.Owned = r.view.Revision, len(r.view.instances), len(r.view.beats)
+	s.Revision, s.Instances, s.Owned = r.view.Revision, len(r.view.instances), len(r.view.heartbeats)
 	s.Orphans, s.Stale = r.view.orphans, r.view.stale
 	if !r.state.confirmed.IsZero() {
 		s.Lag = max(0, time.Since(r.state.confirmed))
@@ -202,8 +202,8 @@ func (r *Registry) Status() Status {
 	return s
 }
 
-// failed records an error of etcd, unless ctx has ended. It logs the first error of an outage.
-func (r *Registry) failed(ctx context.Context, err error) {
+// recordFailure records an error of etcd, unless ctx has ended. It logs the first error of an outage.
+func (r *Registry) recordFailure(ctx context.Context, err error) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -222,9 +222,9 @@ func (r *Registry) failed(ctx context.Context, err error) {
 	}
 }
 
-// confirmed records that etcd has confirmed the view. That ends an outage only if this edge also
+// recordConfirmation records that etcd has confirmed the view. That ends an outage only if this edge also
 // has its lease: a full etcd answers, but grants none.
-func (r *Registry) confirmed() {
+func (r *Registry) recordConfirmation() {
 	leased := r.lease.Held()
 	r.mu.Lock()
 	before := r.state

@@ -22,9 +22,9 @@ func (r *Registry) SetRelay(relay func(ctx context.Context, key federation.Key) 
 	r.relay.Store(&relay)
 }
 
-// relayOn sends a heartbeat to an edge that reaches etcd. If no edge does, none can have adopted
+// relayHeartbeat sends a heartbeat to an edge that reaches etcd. If no edge does, none can have adopted
 // the instance either. So the only error is ErrIsolated.
-func (r *Registry) relayOn(ctx context.Context, key federation.Key) error {
+func (r *Registry) relayHeartbeat(ctx context.Context, key federation.Key) error {
 	relay := r.relay.Load()
 	if relay == nil {
 		return nil
@@ -32,7 +32,7 @@ func (r *Registry) relayOn(ctx context.Context, key federation.Key) error {
 	err := (*relay)(ctx, key)
 	switch {
 	case err == nil:
-		r.counters.relayedBeats.Add(1)
+		r.counters.relayed.Add(1)
 	case errors.Is(err, ErrIsolated):
 		return fmt.Errorf("heartbeat of %s: %w", key, err)
 	default:
@@ -47,23 +47,23 @@ func (r *Registry) RelayedHeartbeat(key federation.Key) {
 	select {
 	case r.relayed <- key:
 	default:
-		r.counters.lostRelays.Add(1)
+		r.counters.relayOverflows.Add(1)
 	}
 }
 
-func (r *Registry) takeRelayed(ctx context.Context) {
-	takeAll(ctx, r.relayed, func(key federation.Key) {
+func (r *Registry) handleRelayed(ctx context.Context) {
+	consume(ctx, r.relayed, func(key federation.Key) {
 		if _, err := r.heartbeat(ctx, key); err != nil && ctx.Err() == nil {
 			r.log.Debug("relayed heartbeat is not accepted", "instance", key.String(), "error", err)
 		}
 	})
 }
 
-// takeRefused notifies owners of the heartbeats that this edge has rejected.
-func (r *Registry) takeRefused(ctx context.Context) {
-	takeAll(ctx, r.rejected, func(key federation.Key) {
+// forwardRejections notifies owners of the heartbeats that this edge has rejected.
+func (r *Registry) forwardRejections(ctx context.Context) {
+	consume(ctx, r.rejected, func(key federation.Key) {
 		i := r.instance(key)
-		forward := r.forwardRefused.Load()
+		forward := r.forwardRejected.Load()
 		if i == nil || forward == nil || r.ownerState(i.Owner) != ownerAlive {
 			return
 		}
@@ -73,8 +73,8 @@ func (r *Registry) takeRefused(ctx context.Context) {
 	})
 }
 
-// takeAll calls take with each key of a queue until ctx ends, from several goroutines.
-func takeAll(ctx context.Context, queue <-chan federation.Key, take func(federation.Key)) {
+// consume calls take with each key of a queue until ctx ends, from several goroutines.
+func consume(ctx context.Context, queue <-chan federation.Key, take func(federation.Key)) {
 	var working sync.WaitGroup
 	for range relayedWorkers {
 		working.Go(func() {

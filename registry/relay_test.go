@@ -49,7 +49,7 @@ func TestHeartbeatsAtAnEdgeWithoutEtcdReachWhoAdopted(t *testing.T) {
 	if i := b.get("heard"); i == nil || i.Owner != "b" {
 		t.Errorf("adopted, alive and heard: %+v, told %+v", i, b.events.of("heard"))
 	}
-	if s := a.Status(); a.counters.relayedBeats.Load() == 0 {
+	if s := a.Status(); a.counters.relayed.Load() == 0 {
 		t.Errorf("status %+v", s)
 	}
 	// Both have etcd again: the heartbeats go the usual way.
@@ -111,7 +111,7 @@ func TestRelayedHeartbeatsStopAtTheSecondEdge(t *testing.T) {
 	if len(calls) != 1 {
 		t.Errorf("relayed %d times, want once: only what came from the instance itself", len(calls))
 	}
-	if s := a.Status(); a.counters.relayedBeats.Load() != 0 {
+	if s := a.Status(); a.counters.relayed.Load() != 0 {
 		t.Errorf("status %+v", s)
 	}
 	// Others may have taken the instance over, and cannot be told.
@@ -128,7 +128,7 @@ func TestTooManyRelayedHeartbeatsAreDropped(t *testing.T) {
 	for range relayedQueue + 3 {
 		n.RelayedHeartbeat(key("u1"))
 	}
-	if lost := n.counters.lostRelays.Load(); lost != 3 {
+	if lost := n.counters.relayOverflows.Load(); lost != 3 {
 		t.Errorf("%d are counted as lost, want 3", lost)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// later queues a change that etcd did not answer, and returns the key's future record. The queued
+// enqueue queues a change that etcd did not answer, and returns the key's future record. The queued
 // write takes over t. If this edge does not own the instance, it returns cause instead.
-func (r *Registry) later(key federation.Key, action string, opts PutOptions, cause error, c change, t *tries) (record, error) {
+func (r *Registry) enqueue(key federation.Key, action string, opts PutOptions, cause error, c change, t *attempts) (record, error) {
 	for {
 		i := r.instance(key)
 		switch {
@@ -21,7 +21,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 		case i.Owner != r.self:
 			return record{}, fmt.Errorf("%w: while etcd does not answer, only edge %s can queue this, which owns the instance", cause, i.Owner)
 		}
-		known, behind := record{instance: i}, r.pending.held(key)
+		known, behind := record{instance: i}, r.pending.newest(key)
 		if behind != nil {
 			known = behind.next
 		}
@@ -29,7 +29,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 		case known.instance == nil && c.removed:
 			r.awaitSaved()
 			return known, nil // that is queued already
-		case known.instance == nil && c.registered == nil && t.lost != nil:
+		case known.instance == nil && c.registered == nil && t.unanswered != nil:
 			return record{}, cause // etcd may still commit the change before the removal
 		case known.instance == nil && c.registered == nil:
 			return record{}, fmt.Errorf("%s %s: %w", action, key, ErrNotFound)
@@ -50,7 +50,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 		}
 		r.slots.take(t)
 		added, err := r.pending.add(behind, &queuedWrite{
-			key: key, stamp: stamp, taken: time.Now().Round(0), action: action, author: opts.Author,
+			key: key, stamp: stamp, accepted: time.Now().Round(0), action: action, author: opts.Author,
 			change: c, seen: known.instance, next: next, turn: make(chan struct{}, 1),
 		}, t)
 		if added {
@@ -67,7 +67,7 @@ func (r *Registry) later(key federation.Key, action string, opts PutOptions, cau
 // An instance whose removal is queued drains. Without a queued write, the sink gets the view's
 // state.
 func (r *Registry) anticipate(key federation.Key) {
-	w := r.pending.held(key)
+	w := r.pending.newest(key)
 	known := r.instance(key)
 	if known == nil {
 		return
@@ -87,7 +87,7 @@ func (r *Registry) anticipate(key federation.Key) {
 
 // replayPending replays the queue whenever it has writes and etcd answers.
 func (r *Registry) replayPending(ctx context.Context) {
-	for wait.For(ctx, r.pending.kick) {
+	for wait.For(ctx, r.pending.added) {
 		retry := r.backoff()
 		for ctx.Err() == nil && r.lease.Wait(ctx) == nil && !r.replayAll(ctx) {
 			retry.Sleep(ctx)
@@ -109,8 +109,8 @@ func (r *Registry) replayAll(ctx context.Context) bool {
 	return true
 }
 
-// afterQueued replays a key's queued writes and then makes w, which must not overtake them.
-func (r *Registry) afterQueued(ctx context.Context, key federation.Key, t *tries, w write) (record, error) {
+// writeAfterQueued replays a key's queued writes and then makes w, which must not overtake them.
+func (r *Registry) writeAfterQueued(ctx context.Context, key federation.Key, t *attempts, w write) (record, error) {
 	for q := r.pending.first(key); q != nil; q = r.pending.first(key) {
 		if err := r.waitForLease(ctx, w.action, key); err != nil {
 			return record{}, err
@@ -156,7 +156,7 @@ func (r *Registry) replay(ctx context.Context, w *queuedWrite) error {
 	if stored.instance != nil {
 		e.Owner = stored.instance.Owner
 	}
-	r.counters.refusedPlays.Add(1)
+	r.counters.rejectedReplays.Add(1)
 	r.log.Warn("queued write was dropped", "instance", w.key.String(), "action", w.action, "error", err)
 	r.emit(e)
 	if w.change.registered != nil {
@@ -189,7 +189,7 @@ func (r *Registry) decideReplay(w *queuedWrite, current record) (decision, error
 	same := i != nil && (seen != nil && i.Registration == seen.Registration ||
 		i.Registration.Origin == r.self && i.Registration.Compare(w.stamp) < 0)
 	switch {
-	case time.Since(w.taken) > r.timing.ReplayAge:
+	case time.Since(w.accepted) > r.timing.ReplayAge:
 		return decision{}, errReplayAge
 	case current.broken != nil:
 		return decision{}, fmt.Errorf("%w: stored %w", errNotReplayed, current.broken)

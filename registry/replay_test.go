@@ -130,7 +130,7 @@ func TestWritesWaitForEtcd(t *testing.T) {
 	if order := []int64{stored[key("u1")].Revision, stored[key("u2")].Revision, r.revision("u3"), stored[key("u4")].Revision}; order[0] >= order[1] || order[1] >= order[2] || order[2] >= order[3] {
 		t.Errorf("replayed at %v", order)
 	}
-	if s := a.Status(); a.counters.refusedPlays.Load() != 0 || s.Owned != 3 {
+	if s := a.Status(); a.counters.rejectedReplays.Load() != 0 || s.Owned != 3 {
 		t.Errorf("status %+v", s)
 	}
 }
@@ -199,7 +199,7 @@ func TestReplayUndoesNoLaterWrite(t *testing.T) {
 					t.Errorf("of %s a was told %+v", id, told)
 				}
 			}
-			if s := a.Status(); a.counters.refusedPlays.Load() != 4 {
+			if s := a.Status(); a.counters.rejectedReplays.Load() != 4 {
 				t.Errorf("status %+v", s)
 			}
 		})
@@ -311,7 +311,7 @@ func TestReplayAfterARegistrationThatSaysNothingNew(t *testing.T) {
 			eventually(t, "adopted", b.ownedBy("u1", "b"))
 			a.gate.reopen(r.etcd)
 			eventually(t, "replayed", func() bool { return a.Status().Queued == 0 })
-			if stored, _, _ := r.stored(); !stored[key("u1")].Draining || a.counters.refusedPlays.Load() != 0 {
+			if stored, _, _ := r.stored(); !stored[key("u1")].Draining || a.counters.rejectedReplays.Load() != 0 {
 				t.Errorf("the drain was lost: %+v", a.events.of("u1"))
 			}
 		})

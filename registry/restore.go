@@ -66,7 +66,7 @@ func (r *Registry) orLost(key federation.Key, stored record, answer *etcdserverp
 // making progress, the owners of the rest do not know them. Then any edge writes them, and they
 // expire at their owner if they are silent. Instances from the cache are not adopted before that.
 func (r *Registry) restoreLost(ctx context.Context) {
-	for wait.For(ctx, r.lostKick) {
+	for wait.For(ctx, r.wakeRestore) {
 		own, others := r.lost()
 		r.log.Warn("etcd lacks instances that this edge knows, as after a restore from a backup; their edges write them again",
 			"instances", len(own)+len(others), "owned", len(own), "examples", fmt.Sprint(slices.Concat(own, others)[:min(3, len(own)+len(others))]))
@@ -81,7 +81,7 @@ func (r *Registry) restoreLost(ctx context.Context) {
 			if time.Since(began) > 10*r.timing.AdoptTier {
 				own = append(own, others...)
 			}
-			eachOf(ctx, own, func(i *federation.Instance) { r.restore(ctx, i) })
+			forEach(ctx, own, func(i *federation.Instance) { r.restore(ctx, i) })
 			if !wait.Sleep(ctx, wait.Jitter(r.timing.AdoptGrace)) {
 				return
 			}

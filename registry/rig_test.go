@@ -203,16 +203,16 @@ func (n *node) get(id string) *federation.Instance {
 func (n *node) left(id string) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return time.Until(n.view.beats[key(id)].until)
+	return time.Until(n.view.heartbeats[key(id)].until)
 }
 
 // age takes d from that, as if so much time had gone by.
 func (n *node) age(id string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if held, own := n.view.beats[key(id)]; own {
+	if held, own := n.view.heartbeats[key(id)]; own {
 		held.until = held.until.Add(-d)
-		n.view.beats[key(id)] = held
+		n.view.heartbeats[key(id)] = held
 	}
 }
 

@@ -36,9 +36,9 @@ func (n *node) silence(effect string, ok func() bool, ids ...string) {
 	eventually(n.t, effect, func() bool {
 		n.mu.Lock()
 		for _, id := range ids {
-			if held, own := n.view.beats[key(id)]; own {
+			if held, own := n.view.heartbeats[key(id)]; own {
 				held.until = time.Now()
-				n.view.beats[key(id)] = held
+				n.view.heartbeats[key(id)] = held
 			}
 		}
 		n.mu.Unlock()

@@ -17,15 +17,15 @@ type view struct {
 	// live: the view came from etcd. A view from the cache leads to no adoption and no removal.
 	live bool
 	// cached: the instances that etcd lacks came from the cache, and may have been removed since.
-	cached    bool
-	instances map[federation.Key]*federation.Instance
-	edges     map[string]knownEdge
-	owned     map[string]int // instances by owner, orphans left out
-	orphans   int
-	stale     int // of all edges
-	beats     map[federation.Key]beat
-	ownAt     map[string][]federation.Key // the instances of this edge by address
-	changes   uint64                      // counts the changes of instances and edges, for the cache
+	cached     bool
+	instances  map[federation.Key]*federation.Instance
+	edges      map[string]knownEdge
+	owned      map[string]int // instances by owner, orphans left out
+	orphans    int
+	stale      int // of all edges
+	heartbeats map[federation.Key]liveness
+	byAddress  map[string][]federation.Key // the instances of this edge by address
+	changes    uint64                      // counts the changes of instances and edges, for the cache
 }
 
 type knownEdge struct {
@@ -37,11 +37,11 @@ type knownEdge struct {
 // isUnreadable reports whether only the edge's id is known.
 func (e knownEdge) isUnreadable() bool { return e.Zone == "" }
 
-// beat is the owner's record of an instance's heartbeats.
-type beat struct {
+// liveness is the owner's record of an instance's heartbeats.
+type liveness struct {
 	until    time.Time     // its TTL after the last accepted heartbeat; zero: it sends none
 	mod      int64         // ModRevision of the write that this belongs to
-	pause    time.Duration // between its last two heartbeats; 0: not known
+	interval time.Duration // between its last two heartbeats; 0: not known
 	rejected time.Time     // when its last rejected heartbeat came
 	// unanswered counts the latest consecutive probes that it did not answer, while it is
 	// stale.
@@ -52,11 +52,11 @@ type beat struct {
 	replaced bool      // another instance has got its address
 }
 
-// grant returns the liveness of an instance that this edge has begun to own: one full TTL. A stale
+// newLiveness returns the liveness of an instance that this edge has begun to own: one full TTL. A stale
 // instance gets no time, because only a heartbeat makes it fresh. An orphan counts as having been
 // down: no edge could reach it, so another program may answer at its address now.
-func grant(i, before *federation.Instance, now time.Time) beat {
-	b := beat{mod: i.Revision}
+func newLiveness(i, before *federation.Instance, now time.Time) liveness {
+	b := liveness{mod: i.Revision}
 	if before != nil && !before.OrphanedAt.IsZero() && before.Registration == i.Registration {
 		b.down, b.returned = true, now
 	}
@@ -72,12 +72,12 @@ func grant(i, before *federation.Instance, now time.Time) beat {
 
 func newView(self string) view {
 	return view{
-		self:      self,
-		instances: make(map[federation.Key]*federation.Instance),
-		edges:     make(map[string]knownEdge),
-		owned:     make(map[string]int),
-		beats:     make(map[federation.Key]beat),
-		ownAt:     make(map[string][]federation.Key),
+		self:       self,
+		instances:  make(map[federation.Key]*federation.Instance),
+		edges:      make(map[string]knownEdge),
+		owned:      make(map[string]int),
+		heartbeats: make(map[federation.Key]liveness),
+		byAddress:  make(map[string][]federation.Key),
 	}
 }
 
@@ -100,14 +100,14 @@ func (v *view) count(i *federation.Instance, by int) {
 }
 
 func (v *view) index(i *federation.Instance, put bool) {
-	all := v.ownAt[i.Address]
+	all := v.byAddress[i.Address]
 	if put {
-		v.ownAt[i.Address] = append(all, i.Key)
+		v.byAddress[i.Address] = append(all, i.Key)
 		return
 	}
 	all = slices.DeleteFunc(all, func(key federation.Key) bool { return key == i.Key })
-	if v.ownAt[i.Address] = all; len(all) == 0 {
-		delete(v.ownAt, i.Address)
+	if v.byAddress[i.Address] = all; len(all) == 0 {
+		delete(v.byAddress, i.Address)
 	}
 }
 
@@ -118,40 +118,40 @@ func (v *view) put(i *federation.Instance, now time.Time) {
 	v.instances[i.Key] = i
 	v.count(before, -1)
 	v.count(i, 1)
-	v.own(i, before, now)
+	v.track(i, before, now)
 	if v.live {
-		v.replaceOthers(i, before)
+		v.markReplaced(i, before)
 	}
 }
 
-// replaceOthers marks this edge's instances whose address another instance of their zone has taken.
+// markReplaced marks this edge's instances whose address another instance of their zone has taken.
 // They count as gone unless they send another heartbeat.
-func (v *view) replaceOthers(by, before *federation.Instance) {
+func (v *view) markReplaced(by, before *federation.Instance) {
 	if before != nil && before.Address == by.Address {
 		return
 	}
-	for _, key := range v.ownAt[by.Address] {
-		held, own := v.beats[key]
+	for _, key := range v.byAddress[by.Address] {
+		beat, own := v.heartbeats[key]
 		if own && key != by.Key && v.instances[key].Zone == by.Zone {
-			held.replaced = true
-			v.beats[key] = held
+			beat.replaced = true
+			v.heartbeats[key] = beat
 		}
 	}
 }
 
-// own starts or stops tracking an instance's heartbeats. A new or restarted owner grants a full
+// track starts or stops tracking an instance's heartbeats. A new or restarted owner grants a full
 // TTL.
-func (v *view) own(i, before *federation.Instance, now time.Time) {
-	held, have := v.beats[i.Key]
+func (v *view) track(i, before *federation.Instance, now time.Time) {
+	beat, have := v.heartbeats[i.Key]
 	switch {
-	case have && held.mod > i.Revision: // a write of this edge that the watch has not delivered yet
+	case have && beat.mod > i.Revision: // a write of this edge that the watch has not delivered yet
 	case i.Owner != v.self || !i.OrphanedAt.IsZero():
-		delete(v.beats, i.Key)
-	case !have || i.TTL == 0 || held.until.IsZero() || before != nil && before.TTL != i.TTL:
-		v.beats[i.Key] = grant(i, before, now)
+		delete(v.heartbeats, i.Key)
+	case !have || i.TTL == 0 || beat.until.IsZero() || before != nil && before.TTL != i.TTL:
+		v.heartbeats[i.Key] = newLiveness(i, before, now)
 	default:
-		held.mod = i.Revision
-		v.beats[i.Key] = held
+		beat.mod = i.Revision
+		v.heartbeats[i.Key] = beat
 	}
 }
 
@@ -162,18 +162,18 @@ func (v *view) remove(key federation.Key, revision int64) {
 		v.count(before, -1)
 		delete(v.instances, key)
 	}
-	if v.beats[key].mod <= revision {
-		delete(v.beats, key)
+	if v.heartbeats[key].mod <= revision {
+		delete(v.heartbeats, key)
 	}
 }
 
 // refresh restarts an instance's TTL, and reports whether this edge owns it.
 func (v *view) refresh(key federation.Key, now time.Time) bool {
-	held, ok := v.beats[key]
+	beat, ok := v.heartbeats[key]
 	if !ok {
 		return false
 	}
-	if held.until.IsZero() {
+	if beat.until.IsZero() {
 		return true
 	}
 	i := v.instances[key]
@@ -182,15 +182,15 @@ func (v *view) refresh(key federation.Key, now time.Time) bool {
 		return true
 	}
 	ttl := time.Duration(i.TTL)
-	held.pause = now.Sub(held.until.Add(-ttl))
-	held.until, held.unanswered = now.Add(ttl), 0
-	held.down, held.returned, held.replaced = false, time.Time{}, false
-	v.beats[key] = held
+	beat.interval = now.Sub(beat.until.Add(-ttl))
+	beat.until, beat.unanswered = now.Add(ttl), 0
+	beat.down, beat.returned, beat.replaced = false, time.Time{}, false
+	v.heartbeats[key] = beat
 	return true
 }
 
-// ownerless reports cheaply whether any instance is orphaned or has an owner without a lease.
-func (v *view) ownerless() bool {
+// hasOwnerless reports cheaply whether any instance is orphaned or has an owner without a lease.
+func (v *view) hasOwnerless() bool {
 	if v.orphans > 0 {
 		return true
 	}
@@ -202,12 +202,12 @@ func (v *view) ownerless() bool {
 	return false
 }
 
-// regrant restarts the TTL of this edge's instances, except the stale ones.
-func (v *view) regrant(now time.Time) {
-	for key, held := range v.beats {
-		if i := v.instances[key]; i != nil && !held.until.IsZero() && (!i.Stale || held.until.After(now)) {
-			held.until = now.Add(time.Duration(i.TTL))
-			v.beats[key] = held
+// restartTTLs restarts the TTL of this edge's instances, except the stale ones.
+func (v *view) restartTTLs(now time.Time) {
+	for key, beat := range v.heartbeats {
+		if i := v.instances[key]; i != nil && !beat.until.IsZero() && (!i.Stale || beat.until.After(now)) {
+			beat.until = now.Add(time.Duration(i.TTL))
+			v.heartbeats[key] = beat
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (r *Registry) follow(ctx context.Context) {
 			retry.Reset()
 			silence = 2 * r.timing.Progress
 		}
-		r.failed(ctx, err)
+		r.recordFailure(ctx, err)
 		if !retry.Sleep(ctx) || !errors.Is(err, etcd.ErrRelist) {
 			continue
 		}
@@ -41,7 +41,7 @@ func (r *Registry) follow(ctx context.Context) {
 		rolledBack := errors.Is(err, etcd.ErrRolledBack)
 		l, err := r.list(ctx, func() {})
 		if err != nil {
-			r.failed(ctx, err)
+			r.recordFailure(ctx, err)
 			continue // the next watch asks for a list again
 		}
 		r.accept(l, rolledBack)
@@ -82,7 +82,7 @@ func (r *Registry) firstList(ctx context.Context, reading *sync.WaitGroup) {
 			r.accept(l, false)
 			return
 		}
-		r.failed(ctx, err)
+		r.recordFailure(ctx, err)
 	}
 }
 
@@ -103,7 +103,7 @@ func (r *Registry) watch(ctx context.Context, silence time.Duration, listed bool
 			r.applyEvents(events, at)
 		}
 		if caughtUp {
-			r.confirmed()
+			r.recordConfirmation()
 		}
 	})
 	return progressed, err
@@ -133,7 +133,7 @@ func (r *Registry) applyEvents(received []*clientv3.Event, at etcd.Position) {
 		case e.edge == nil:
 		case e.deleted:
 			r.opts.Edges.RemoveEdge(e.edge.ID)
-			wait.Wake(r.sweepKick)
+			wait.Wake(r.wakeSweep)
 			if e.edge.ID == r.self {
 				r.lease.Recheck()
 			}

@@ -307,12 +307,12 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	n := newRig(t).node("a", "az1", "east") // not run
 	n.lease.Set(1, time.Now().Add(time.Hour))
-	n.confirmed()
+	n.recordConfirmation()
 	for range 2 {
-		n.failed(t.Context(), errors.New("connection refused"))
-		n.failed(t.Context(), etcd.ErrRelist)
-		n.confirmed()
-		n.confirmed()
+		n.recordFailure(t.Context(), errors.New("connection refused"))
+		n.recordFailure(t.Context(), etcd.ErrRelist)
+		n.recordConfirmation()
+		n.recordConfirmation()
 	}
 	if began, ended := n.log.count("etcd cannot be used"), n.log.count("etcd answers again"); began != 2 || ended != 2 {
 		t.Errorf("of two outages, %d beginnings and %d ends are logged:\n%s", began, ended, n.log.text())
@@ -323,12 +323,12 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 func TestEtcdWithoutALeaseIsNotWell(t *testing.T) {
 	t.Parallel()
 	n := newRig(t).node("a", "az1", "east") // not run
-	n.failed(t.Context(), errors.New("database space exceeded"))
+	n.recordFailure(t.Context(), errors.New("database space exceeded"))
 	for _, well := range []bool{false, true} {
 		if well {
 			n.lease.Set(1, time.Now().Add(time.Hour))
 		}
-		n.confirmed()
+		n.recordConfirmation()
 		if s := n.Status(); !s.Synced || (s.Err == "") != well || (n.log.count("etcd answers again") == 1) != well {
 			t.Errorf("with a lease: %t, status %+v, log:\n%s", well, s, n.log.text())
 		}

@@ -8,8 +8,8 @@ import (
 // maxWorkers limits how many instances a background loop probes or writes at a time.
 const maxWorkers = 32
 
-// eachOf calls do concurrently for the items and waits for the calls. It starts none after ctx has ended.
-func eachOf[T any](ctx context.Context, items []T, do func(T)) {
+// forEach calls do concurrently for the items and waits for the calls. It starts none after ctx has ended.
+func forEach[T any](ctx context.Context, items []T, do func(T)) {
 	slots := make(chan struct{}, maxWorkers)
 	var running sync.WaitGroup
 	for _, item := range items {

@@ -16,8 +16,8 @@ import (
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// maxTries limits the compare-and-swap attempts of one write.
-const maxTries = 16
+// maxAttempts limits the compare-and-swap attempts of one write.
+const maxAttempts = 16
 
 const maxAuthorBytes = 256
 
@@ -43,15 +43,15 @@ type decision struct {
 	absent string
 }
 
-// tries tracks the transactions of one write, which share a [receipt].
-type tries struct {
-	id   uint64 // 0: it has no slot yet
-	slot uint64
-	lost *try // the last attempt, if unanswered: etcd may have committed it, or may still
+// attempts tracks the transactions of one write, which share a [receipt].
+type attempts struct {
+	id         uint64 // 0: it has no slot yet
+	slot       uint64
+	unanswered *attempt // the last attempt, if unanswered: etcd may have committed it, or may still
 }
 
-// try is one transaction that replaces the value of a key.
-type try struct {
+// attempt is one transaction that replaces the value of a key.
+type attempt struct {
 	decision        // with the stamp of this attempt
 	value    []byte // of next
 	mod      int64  // the key's ModRevision before it
@@ -60,7 +60,7 @@ type try struct {
 // perform reads a key, decides, and writes if the key is unchanged. After a conflict it decides
 // again. It returns the record that it wrote, or the stored one if there was nothing to write.
 func (r *Registry) perform(ctx context.Context, key federation.Key, w write) (record, error) {
-	var t tries
+	var t attempts
 	defer r.slots.release(&t)
 	return r.resume(ctx, key, w, &t)
 }
@@ -93,7 +93,7 @@ func (r *Registry) maintain(ctx context.Context, i *federation.Instance, action 
 
 // resume continues a write until it is decided, ctx ends, or maxAttempts are used up. After
 // [ErrUnavailable] it can be called again with the same t. The caller releases t's slot.
-func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *tries) (record, error) {
+func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *attempts) (record, error) {
 	r.slots.take(t)
 	name := r.keys.instance(key)
 	what := w.action + " " + key.String()
@@ -102,18 +102,18 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 	current, have := w.known, w.known.mod != 0
 	var loser federation.Stamp
 	failed := ErrConflict
-	for range maxTries {
+	for range maxAttempts {
 		if !have {
 			var err error
 			if current, err = r.read(ctx, name, key); err != nil {
 				return record{}, unavailable(ctx, what, err)
 			}
 			// Read the receipt after the key, to see an attempt that etcd commits in between.
-			if made, err := r.lookForLost(ctx, name, t); err != nil {
+			if committed, err := r.readReceipt(ctx, name, t); err != nil {
 				return record{}, unavailable(ctx, what, err)
-			} else if made.mod != 0 {
-				r.logChange(key, w, made)
-				return made, nil
+			} else if committed.mod != 0 {
+				r.logChange(key, w, committed)
+				return committed, nil
 			}
 			have = true
 		}
@@ -124,9 +124,9 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 		if err != nil {
 			return record{}, err
 		}
-		sent := t.lost
+		sent := t.unanswered
 		if sent == nil || sent.mod != current.mod {
-			if sent, err = r.newTry(w, d, current); err != nil {
+			if sent, err = r.newAttempt(w, d, current); err != nil {
 				return record{}, fmt.Errorf("%s: %w", what, err)
 			}
 		} // else the unanswered attempt is sent again: etcd commits at most one of the two
@@ -140,7 +140,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 		switch {
 		case err == nil && won:
 			r.logChange(key, w, after)
-			r.tellLoser(key, loser, after)
+			r.emitSuperseded(key, loser, after)
 			return after, nil
 		case err == nil:
 			r.counters.conflicts.Add(1)
@@ -149,7 +149,7 @@ func (r *Registry) resume(ctx context.Context, key federation.Key, w write, t *t
 				loser = stamp
 			}
 		default:
-			t.lost, have, failed = sent, false, err
+			t.unanswered, have, failed = sent, false, err
 			if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 				r.expiry.Drop()
 			}
@@ -171,8 +171,8 @@ func (r *Registry) logChange(key federation.Key, w write, after record) {
 	}
 }
 
-// newTry stamps and encodes a decision. The stamp is higher than that of the current record.
-func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
+// newAttempt stamps and encodes a decision. The stamp is higher than that of the current record.
+func (r *Registry) newAttempt(w write, d decision, current record) (*attempt, error) {
 	r.opts.Clock.Witness(current.stamp().Lamport)
 	stamp, err := r.opts.Clock.Tick()
 	if err != nil {
@@ -186,12 +186,12 @@ func (r *Registry) newTry(w write, d decision, current record) (*try, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &try{decision: d, value: value, mod: current.mod}, nil
+	return &attempt{decision: d, value: value, mod: current.mod}, nil
 }
 
 // swap writes the value and its receipt in one transaction, if the key is unchanged. Otherwise it
 // returns the key's record, unless an earlier attempt of the same write has changed it.
-func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent *try, living map[string]bool) (after record, won bool, err error) {
+func (r *Registry) swap(ctx context.Context, key federation.Key, t *attempts, sent *attempt, living map[string]bool) (after record, won bool, err error) {
 	name := r.keys.instance(key)
 	lease, err := r.expiry.Get(ctx)
 	if err != nil {
@@ -218,10 +218,10 @@ func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent 
 		return record{}, false, fmt.Errorf("write to etcd: %w", err)
 	}
 	if resp.Succeeded {
-		return confirmed(name, sent.next, sent.value, resp.Header.Revision), true, nil
+		return withRevision(name, sent.next, sent.value, resp.Header.Revision), true, nil
 	}
-	if made := t.made(name, resp.Responses[1].GetResponseRange().Kvs, sent); made.mod != 0 {
-		return made, true, nil
+	if committed := t.committed(name, resp.Responses[1].GetResponseRange().Kvs, sent); committed.mod != 0 {
+		return committed, true, nil
 	}
 	if sent.absent != "" && len(resp.Responses[2].GetResponseRange().Kvs) > 0 {
 		living[sent.absent] = true
@@ -229,34 +229,34 @@ func (r *Registry) swap(ctx context.Context, key federation.Key, t *tries, sent 
 	return r.orLost(key, recordOf(name, key, resp.Responses[0].GetResponseRange().Kvs), resp.Header), false, nil
 }
 
-// lookForLost returns the record of the unanswered attempt if etcd has committed it, else a zero
+// readReceipt returns the record of the unanswered attempt if etcd has committed it, else a zero
 // one.
-func (r *Registry) lookForLost(ctx context.Context, name string, t *tries) (record, error) {
-	if t.lost == nil {
+func (r *Registry) readReceipt(ctx context.Context, name string, t *attempts) (record, error) {
+	if t.unanswered == nil {
 		return record{}, nil
 	}
 	resp, err := r.client.Get(clientv3.WithRequireLeader(ctx), r.keys.receipt(r.self, t.slot))
 	if err != nil {
 		return record{}, fmt.Errorf("read receipt from etcd: %w", err)
 	}
-	return t.made(name, resp.Kvs, t.lost), nil
+	return t.committed(name, resp.Kvs, t.unanswered), nil
 }
 
-// made returns the record that the slot's receipt proves, or a zero one. That is the record of the
+// committed returns the record that the slot's receipt proves, or a zero one. That is the record of the
 // unanswered attempt, or of the one just sent, which may have arrived twice.
-func (t *tries) made(name string, slot []*mvccpb.KeyValue, sent *try) record {
+func (t *attempts) committed(name string, slot []*mvccpb.KeyValue, sent *attempt) record {
 	var entry receipt
 	if len(slot) == 0 || json.Unmarshal(slot[0].Value, &entry) != nil || entry.Write != t.id {
 		return record{}
 	}
-	if t.lost != nil && entry.Stamp != sent.next.stamp() {
-		sent = t.lost
+	if t.unanswered != nil && entry.Stamp != sent.next.stamp() {
+		sent = t.unanswered
 	}
-	return confirmed(name, sent.next, sent.value, slot[0].ModRevision)
+	return withRevision(name, sent.next, sent.value, slot[0].ModRevision)
 }
 
-// confirmed returns a record with the revision and the fingerprint that it has in etcd.
-func confirmed(name string, next record, value []byte, revision int64) record {
+// withRevision returns a record with the revision and the fingerprint that it has in etcd.
+func withRevision(name string, next record, value []byte, revision int64) record {
 	next.mod = revision
 	if next.instance != nil {
 		i := *next.instance
@@ -282,9 +282,9 @@ func recordOf(name string, key federation.Key, kvs []*mvccpb.KeyValue) record {
 	return decodeRecord(name, key, kvs[0].Value, kvs[0].ModRevision)
 }
 
-// tellLoser reports that a write of this edge has overwritten a concurrent one of this edge. Other
+// emitSuperseded reports that a write of this edge has overwritten a concurrent one of this edge. Other
 // edges see in their watch that their writes were overwritten.
-func (r *Registry) tellLoser(key federation.Key, loser federation.Stamp, winner record) {
+func (r *Registry) emitSuperseded(key federation.Key, loser federation.Stamp, winner record) {
 	if loser.IsZero() {
 		return
 	}

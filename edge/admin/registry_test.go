@@ -125,7 +125,7 @@ func TestRegistryEventsAreDescribed(t *testing.T) {
 	}
 	for _, kind := range []registry.EventKind{
 		registry.EventRegistered, registry.EventUpdated, registry.EventDraining, registry.EventFailed, registry.EventAdopted, registry.EventOrphaned,
-		registry.EventStale, registry.EventResumed, registry.EventDeregistered, registry.EventExpired, registry.EventExpiredOrphan,
+		registry.EventStale, registry.EventResumed, registry.EventDeregistered, registry.EventExpired, registry.EventOrphanExpired,
 		registry.EventSuperseded, registry.EventReplayRejected, registry.EventReplayExpired,
 	} {
 		if !described["instance."+string(kind)] {

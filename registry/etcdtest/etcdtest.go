@@ -12,9 +12,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// patience bounds the wait for a member that elects itself; it takes a tenth of
+// startTimeout bounds the wait for a member that elects itself; it takes a tenth of
 // a second where nothing else runs.
-const patience = 20 * time.Second
+const startTimeout = 20 * time.Second
 
 // Start starts a member with a data folder and ports of its own, which ends
 // with the test, or by stop before that. The test fails when it does not start.
@@ -72,8 +72,8 @@ func WaitReady(server *embed.Etcd) error {
 	select {
 	case <-server.Server.ReadyNotify():
 		return nil
-	case <-time.After(patience):
-		return fmt.Errorf("start etcd: not ready within %s", patience)
+	case <-time.After(startTimeout):
+		return fmt.Errorf("start etcd: not ready within %s", startTimeout)
 	}
 }
 
