@@ -36,11 +36,11 @@ func simulated(t *testing.T) simulation.Grayfed {
 // newSimulated makes a router for a simulated world.
 type newSimulated = func(*simulation.World) (simulation.Router, error)
 
-func simulate(t *testing.T, trouble simulation.Trouble, router newSimulated, seed uint64, length time.Duration) (figures simulation.Figures) {
+func simulate(t *testing.T, scenario simulation.Scenario, router newSimulated, seed uint64, length time.Duration) (figures simulation.Figures) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var err error
-		if figures, err = simulation.Run(trouble, simulation.Options{Seed: seed, Length: length, Router: router}); err != nil {
+		if figures, err = simulation.Run(scenario, simulation.Options{Seed: seed, Length: length, Router: router}); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -59,13 +59,13 @@ func TestTroubles(t *testing.T) {
 	names := []string{"grayfed", "envoy", "haproxy"}
 	routers := []newSimulated{simulated(t).New, simulation.NewEnvoy, simulation.NewHAProxy}
 	var rows []simulation.Row
-	for _, trouble := range simulation.Troubles() {
-		row, length := simulation.Row{Trouble: trouble.Name}, length
-		if trouble.Name == simulation.Nothing {
+	for _, scenario := range simulation.Scenarios() {
+		row, length := simulation.Row{Scenario: scenario.Name}, length
+		if scenario.Name == simulation.Nothing {
 			length = quiet
 		}
 		for _, router := range routers {
-			row.Figures = append(row.Figures, simulate(t, trouble, router, seed, length))
+			row.Figures = append(row.Figures, simulate(t, scenario, router, seed, length))
 		}
 		rows = append(rows, row)
 	}
@@ -82,20 +82,20 @@ func TestTroubles(t *testing.T) {
 		case simulation.Better:
 			better++
 		case simulation.Worse:
-			t.Errorf("%s: worse than a model by %s", row.Trouble, why)
+			t.Errorf("%s: worse than a model by %s", row.Scenario, why)
 		case simulation.Equal:
 		}
 		if own.Changed > 0 {
-			t.Errorf("%s: %d users got another version while an instance of theirs worked", row.Trouble, own.Changed)
+			t.Errorf("%s: %d users got another version while an instance of theirs worked", row.Scenario, own.Changed)
 		}
-		switch row.Trouble {
+		switch row.Scenario {
 		case simulation.Nothing:
 			if own.Lost+own.Outside+own.Moved+own.Ejected > 0 {
-				t.Errorf("%s, and users notice it: %+v", row.Trouble, *own)
+				t.Errorf("%s, and users notice it: %+v", row.Scenario, *own)
 			}
 		case simulation.BadURL:
 			if own.Lost+own.Ejected > 0 {
-				t.Errorf("%s: %d requests to others lost, %d healthy endpoints ejected", row.Trouble, own.Lost, own.Ejected)
+				t.Errorf("%s: %d requests to others lost, %d healthy endpoints ejected", row.Scenario, own.Lost, own.Ejected)
 			}
 		}
 	}
@@ -108,11 +108,11 @@ func TestTroubles(t *testing.T) {
 // due to a change of the code.
 func TestTroublesRepeat(t *testing.T) {
 	g := simulated(t)
-	for _, trouble := range simulation.Troubles() {
+	for _, scenario := range simulation.Scenarios() {
 		const seed, length = 2, 20 * time.Second
-		first, second := simulate(t, trouble, g.New, seed, length), simulate(t, trouble, g.New, seed, length)
+		first, second := simulate(t, scenario, g.New, seed, length), simulate(t, scenario, g.New, seed, length)
 		if first != second {
-			t.Errorf("%s: %+v, then %+v", trouble.Name, first, second)
+			t.Errorf("%s: %+v, then %+v", scenario.Name, first, second)
 		}
 	}
 }

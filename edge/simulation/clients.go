@@ -9,14 +9,14 @@ import (
 
 const (
 	usersPerZone = 300
-	tagged       = 10 // one user of so many has the tag
+	tagEvery     = 10 // one in this many users sends the release tag
 	paths        = 10 // URLs of each service
-	posts        = 5  // one request of so many is a POST
-	roams        = 50 // one request of so many enters in any zone: DNS has given another address
+	postEvery    = 5  // one in this many requests is a POST
+	roamEvery    = 50 // one in this many requests enters a random zone, as after a DNS change
 	// meanWork is how long an instance works on a request on average.
 	meanWork = 100 * time.Millisecond
-	// patience is how long a client waits for its answer.
-	patience = 10 * time.Second
+	// clientTimeout is how long a client waits for its answer.
+	clientTimeout = 10 * time.Second
 	// rate is how many requests all clients together send in a second.
 	rate = 300
 
@@ -27,21 +27,21 @@ const (
 type Request struct {
 	Zone, Service, Method, Path string
 	User, Tag                   string
-	Work                        time.Duration // that it is for an instance
+	Work                        time.Duration // how long an instance needs for it
 	Rand                        uint64        // random bits for the router's decisions
-	Leaves                      time.Time     // when the client stops waiting
+	Deadline                    time.Time     // when the client stops waiting
 
-	Status int       // of the answer; 0: none came
-	By     *Instance // that answered last
+	Status     int       // 0 if there was no response
+	AnsweredBy *Instance // that answered last
 
-	offered bool // the user's version was there when the request came
-	excused bool // no router could have had it answered
+	hadVersion  bool // the user's version was available when the request arrived
+	unavoidable bool // no router could have prevented its failure
 }
 
 // user is a person with a browser.
 type user struct {
 	name, zone, tag string
-	session         *Instance // World.mu; where the cart's session is
+	session         *Instance // World.mu; holds the user's cart
 	changed         bool      // World.mu; has been answered by the wrong version
 }
 
@@ -49,7 +49,7 @@ func (w *World) addUsers() {
 	for _, zone := range zones {
 		for n := range usersPerZone {
 			u := &user{name: fmt.Sprintf("user-%s-%d", zone, n), zone: zone}
-			if n%tagged == 0 {
+			if n%tagEvery == 0 {
 				u.tag = Tag
 			}
 			w.users = append(w.users, u)
@@ -60,7 +60,7 @@ func (w *World) addUsers() {
 // url returns the path of one of a service's URLs.
 func url(service string, n int) string { return "/" + service + "/" + strconv.Itoa(n) }
 
-// newRequest is what a user sends next.
+// newRequest returns a random user and that user's next request.
 func (w *World) newRequest() (*user, *Request) {
 	u := w.users[w.rnd.IntN(len(w.users))]
 	service := services[w.rnd.IntN(len(services))]
@@ -70,16 +70,16 @@ func (w *World) newRequest() (*user, *Request) {
 		Work: min(time.Duration(w.rnd.ExpFloat64()*float64(meanWork)), 10*meanWork),
 		Rand: w.rnd.Uint64(),
 	}
-	if w.rnd.IntN(posts) == 0 {
+	if w.rnd.IntN(postEvery) == 0 {
 		r.Method = post
 	}
-	if w.rnd.IntN(roams) == 0 {
+	if w.rnd.IntN(roamEvery) == 0 {
 		r.Zone = zones[w.rnd.IntN(len(zones))]
 	}
 	return u, r
 }
 
-// send lets the users send requests until their time is over.
+// send generates requests until w.until.
 func (w *World) send() {
 	for {
 		time.Sleep(time.Duration(w.rnd.ExpFloat64() * float64(time.Second) / rate))
@@ -87,24 +87,24 @@ func (w *World) send() {
 			return
 		}
 		u, r := w.newRequest()
-		w.visits.Go(func() { w.visit(u, r) })
+		w.requests.Go(func() { w.request(u, r) })
 	}
 }
 
-// visit is one request of a user, whose browser may send it again when it fails.
-func (w *World) visit(u *user, r *Request) {
+// request sends a user's request, up to w.tries times, and counts the result.
+func (w *World) request(u *user, r *Request) {
 	w.mu.Lock()
 	tries := w.tries
-	r.offered = w.offers(r)
+	r.hadVersion = w.hasVersion(r)
 	w.mu.Unlock()
 	for try := 1; ; try++ {
 		began := time.Now()
-		r.Leaves, r.Status, r.By, r.excused = began.Add(patience), 0, nil, false
+		r.Deadline, r.Status, r.AnsweredBy, r.unavoidable = began.Add(clientTimeout), 0, nil, false
 		if at := w.arrival(r.Zone, began); at.After(began) {
 			time.Sleep(time.Until(at) + time.Duration(r.Rand%uint64(10*time.Millisecond)))
 		}
 		w.router.Serve(r)
-		if good(r) || try == tries {
+		if succeeded(r) || try == tries {
 			w.score(u, r, began)
 			return
 		}
@@ -112,4 +112,4 @@ func (w *World) visit(u *user, r *Request) {
 	}
 }
 
-func good(r *Request) bool { return r.Status > 0 && r.Status < 500 }
+func succeeded(r *Request) bool { return r.Status > 0 && r.Status < 500 }

@@ -11,7 +11,7 @@ import (
 	"github.com/grayfed/grayfed/edge/gateway"
 )
 
-// codec takes the place of a client's connection, for one request after the other.
+// codec simulates a client connection, which carries one request at a time.
 type codec struct {
 	exchange exchange.Exchange
 	conn     exchange.Conn
@@ -49,14 +49,14 @@ func (f *grayfed) Serve(r *Request) {
 	c.setRequest(r)
 	x.Begin(&c.conn, "http")
 	x.Interim = c
-	leaves := time.AfterFunc(time.Until(r.Leaves), func() { x.Cancel(exchange.ErrClientGone) })
+	leaves := time.AfterFunc(time.Until(r.Deadline), func() { x.Cancel(exchange.ErrClientGone) })
 	e.gateway.Serve(x)
 	stayed := leaves.Stop()
 	x.CloseResponse()
 	if !stayed {
 		e.gateway.Done(x, &exchange.Error{Phase: exchange.PhaseRespond, Fault: exchange.FaultClient, Err: exchange.ErrClientGone})
 		x.Release()
-		return // it may still be being cancelled, so nobody uses it again
+		return // a cancellation may still be in progress, so c is not reused
 	}
 	r.Status = x.Response.Status
 	e.gateway.Done(x, nil)
@@ -94,8 +94,7 @@ func (c *codec) setRequest(r *Request) {
 	}
 }
 
-// transport takes the place of the HTTP/1 transport to an instance, and fails as that
-// does.
+// transport simulates the HTTP/1 transport to an instance, including its errors.
 type transport struct {
 	pool     *pool
 	settings *Grayfed
@@ -113,8 +112,8 @@ func (t *transport) Close() error {
 	return nil
 }
 
-// enter counts one more connection in use.
-func (t *transport) enter() error {
+// acquire counts one more connection in use.
+func (t *transport) acquire() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -127,7 +126,7 @@ func (t *transport) enter() error {
 	return nil
 }
 
-func (t *transport) leave() {
+func (t *transport) release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.open--
@@ -135,10 +134,10 @@ func (t *transport) leave() {
 
 // RoundTrip implements [exchange.Transport].
 func (t *transport) RoundTrip(x *exchange.Exchange) error {
-	if err := t.enter(); err != nil {
+	if err := t.acquire(); err != nil {
 		return err
 	}
-	defer t.leave()
+	defer t.release()
 	c := x.Interim.(*codec)
 	if cause := x.Await(c); cause != nil {
 		return exchange.Cancelled(cause, exchange.PhaseConnect, false)
@@ -150,7 +149,7 @@ func (t *transport) RoundTrip(x *exchange.Exchange) error {
 	out := t.pool.send(c.request, a)
 	_ = x.Await(nil) // it fails for a non-nil argument only
 	select {
-	case <-c.stop: // too late
+	case <-c.stop: // discard an interrupt that came too late
 	default:
 	}
 	if out.failure == failureNone {
@@ -171,10 +170,10 @@ func (o *outcome) asError(x *exchange.Exchange) error {
 		return exchange.Cancelled(x.Cause(), phase, o.wrote)
 	}
 	e := &exchange.Error{
-		Phase: phase, Fault: exchange.FaultUpstream, Timeout: o.failure == failureUnreached || o.failure == failureLate,
+		Phase: phase, Fault: exchange.FaultUpstream, Timeout: o.failure == failureConnectTimeout || o.failure == failureTimeout,
 		Wrote: o.wrote, Reused: o.reused, RetrySame: o.reused, Err: errFailed,
 	}
-	if o.failure == failureLate && !o.wrote {
+	if o.failure == failureTimeout && !o.wrote {
 		e.Fault = exchange.FaultGateway // the request had no time left to connect
 	}
 	return e

@@ -9,7 +9,7 @@ import (
 const (
 	// https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/cluster/v3/outlier_detection.proto
 	// consecutive_5xx, interval, base_ejection_time, max_ejection_time and
-	// max_ejection_percent. Of always_eject_one_host the default is false.
+	// max_ejection_percent. always_eject_one_host defaults to false.
 	envoyConsecutive5xx = 5
 	envoyInterval       = 10 * time.Second
 	envoyBaseEjection   = 30 * time.Second
@@ -26,7 +26,7 @@ const (
 	// https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/cluster/v3/circuit_breaker.proto
 	envoyMaxRequests = 1024
 	// https://istio.io/latest/docs/concepts/traffic-management/#retries
-	// Since 1.24, Istio does not repeat what was answered with 503.
+	// Since 1.24, Istio does not retry on status 503.
 	istioRetries = 2
 	istioBackOff = 25 * time.Millisecond
 )
@@ -35,65 +35,42 @@ const (
 // https://gateway.envoyproxy.io/docs/api/extension_types/#activehealthcheck
 var envoyCheck = check{interval: 3 * time.Second, timeout: time.Second, fall: 3, rise: 1}
 
-// outlier is what Envoy's outlier detection keeps of a host.
+// outlier is a host's state in Envoy's outlier detection.
 type outlier struct {
 	errors  int // consecutive 5xx
 	ejected bool
 	since   time.Time
-	times   int // it was ejected, less one for each interval without
+	times   int // ejections, minus one for each interval without
 }
 
-// envoy is a model of Envoy, with its own zone as priority 0 and the others as
-// priority 1, subsets by version that fall back to the baseline, and hosts with the
-// fewest requests of two. The hosts of [Cart] have one priority and ring hash, so that
-// a session is found from every zone.
+// envoy is a model of one zone's Envoy. Its own zone has priority 0 and the others have
+// priority 1. Subsets by version fall back to the baseline, and it balances by least request.
+// [Cart] has one priority and ring hash, so that every zone finds a session.
 //
 // Success rate ejection is left out: it needs five hosts with 100 requests in an
 // interval, which no zone here has while anything fails.
 type envoy struct {
-	world   *World
-	proxies map[string]*envoyProxy
-}
-
-type envoyProxy struct {
 	proxy
 	active map[string]int // World.mu; requests in progress by service
 }
 
 // NewEnvoy returns the model of Envoy.
 func NewEnvoy(w *World) (Router, error) {
-	e := &envoy{world: w, proxies: make(map[string]*envoyProxy)}
+	m := make(model)
 	for _, zone := range zones {
-		p := &envoyProxy{proxy: proxy{world: w, zone: zone, check: envoyCheck}, active: make(map[string]int)}
-		e.proxies[zone] = p
-		w.task(func() {
+		p := &envoy{proxy: proxy{world: w, zone: zone, check: envoyCheck}, active: make(map[string]int)}
+		m[zone] = p
+		w.tasks.Go(func() {
 			for w.sleep(envoyInterval) {
 				p.sweep()
 			}
 		})
 	}
-	return e, nil
+	return m, nil
 }
 
-// Register implements [Router].
-func (e *envoy) Register(list []Registration) {
-	for _, zone := range zones {
-		// successful_active_health_check_uneject_host is on by default.
-		e.proxies[zone].register(list, func(h *host, ok bool) {
-			if ok && h.outlier.ejected {
-				h.outlier.ejected, h.outlier.errors = false, 0
-			}
-		})
-	}
-}
-
-// Close implements [Router].
-func (e *envoy) Close() {}
-
-// Serve implements [Router].
-func (e *envoy) Serve(r *Request) {
-	p := e.proxies[r.Zone]
-	until := time.Now().Add(min(envoyRouteTimeout, time.Until(r.Leaves)))
+func (p *envoy) serve(r *Request) {
+	until := time.Now().Add(min(envoyRouteTimeout, time.Until(r.Deadline)))
 	var tried []*host
 	for try := 0; ; try++ {
 		h := p.pick(r, try, tried)
@@ -102,13 +79,13 @@ func (e *envoy) Serve(r *Request) {
 			return
 		}
 		out := h.pool.send(r, attempt{connect: envoyConnectTimeout, until: until})
-		p.report(h, out, !time.Now().Before(r.Leaves))
+		p.report(h, out, !time.Now().Before(r.Deadline))
 		switch {
 		case out.failure == failureNone:
 			r.Status = out.status
 			return
-		case out.wrote || out.failure == failureLate || try == istioRetries:
-			if time.Now().Before(r.Leaves) {
+		case out.wrote || out.failure == failureTimeout || try == istioRetries:
+			if time.Now().Before(r.Deadline) {
 				r.Status = 503
 			}
 			return
@@ -119,7 +96,7 @@ func (e *envoy) Serve(r *Request) {
 }
 
 // pick chooses a host and counts the request there.
-func (p *envoyProxy) pick(r *Request, try int, tried []*host) *host {
+func (p *envoy) pick(r *Request, try int, tried []*host) *host {
 	w := p.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -152,15 +129,15 @@ func (p *envoyProxy) pick(r *Request, try int, tried []*host) *host {
 	return h
 }
 
-func (p *envoyProxy) subset(service, version string) []*host {
+func (p *envoy) subset(service, version string) []*host {
 	return filter(p.hosts, func(h *host) bool { return h.Service == service && h.Version == version })
 }
 
 func (h *host) healthy() bool { return !h.down && !h.outlier.ejected }
 
-// priority chooses the hosts of this zone or those of the others, by their health, and
-// leaves out the unhealthy ones unless there is panic.
-func (p *envoyProxy) priority(subset []*host, point uint64) []*host {
+// priority chooses between this zone's hosts and the others by their health. It omits
+// unhealthy hosts, except in panic mode.
+func (p *envoy) priority(subset []*host, point uint64) []*host {
 	here := func(h *host) bool { return h.Zone == p.zone || h.Service == Cart }
 	levels := [2][]*host{filter(subset, here), filter(subset, func(h *host) bool { return !here(h) })}
 	var healthy [2][]*host
@@ -185,9 +162,9 @@ func (p *envoyProxy) priority(subset []*host, point uint64) []*host {
 	return healthy[level]
 }
 
-// report tells the outlier detection how an attempt went. Failures to connect, resets
-// and timeouts count as 5xx, unless the client has left.
-func (p *envoyProxy) report(h *host, out outcome, left bool) {
+// report passes an attempt's outcome to outlier detection. Connection failures, resets and
+// timeouts count as 5xx, unless the client has disconnected.
+func (p *envoy) report(h *host, out outcome, left bool) {
 	w := p.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -215,8 +192,8 @@ func (p *envoyProxy) report(h *host, out outcome, left bool) {
 	w.ejected(h.Instance)
 }
 
-// sweep brings hosts back whose time is over.
-func (p *envoyProxy) sweep() {
+// sweep ends the ejections that have expired.
+func (p *envoy) sweep() {
 	w := p.world
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -5,26 +5,23 @@ import (
 	"time"
 )
 
-// Figures are what the clients of a world have experienced.
+// Figures are the results of a run.
 type Figures struct {
 	// Requests is how many the users have sent.
 	Requests int
-	// Lost is how many of them ended with an error, or without an answer within
-	// [patience], although a perfect router would have had them answered. It
-	// could not have helped a URL that fails at every instance, a service that is
-	// down as a whole, nor a POST whose instance ended while it worked on it.
+	// Lost counts the requests that failed or exceeded [clientTimeout] although a perfect
+	// router would have succeeded. It excludes URLs that fail at every instance, outages of a
+	// whole service, and POSTs whose instance died while processing them.
 	Lost int
-	// Outside is how many were answered by an instance of another zone than the
-	// proxy's. Those of a session do not count: their instance is where it is.
+	// Outside counts the requests answered outside the proxy's zone. It excludes requests with
+	// a session, whose instance can be in any zone.
 	Outside int
-	// Changed is how many users were answered by a version that is not theirs,
-	// although a sound instance of theirs was there all the time.
+	// Changed counts the users who got the wrong version while an instance of theirs was
+	// working.
 	Changed int
-	// Moved is how often a session went on at another instance although its own
-	// was sound.
+	// Moved counts how often a session moved away from a working instance.
 	Moved int
-	// Ejected is how often a proxy stopped using a sound instance because it
-	// took it for unhealthy. Each zone has a proxy, and each counts.
+	// Ejected counts how often a zone's proxy marked a working instance unhealthy.
 	Ejected int
 }
 
@@ -34,28 +31,28 @@ func (w *World) score(u *user, r *Request, began time.Time) {
 	defer w.mu.Unlock()
 	f := &w.figures
 	f.Requests++
-	if !good(r) {
-		if !r.excused && w.fault(r) == faultNone && began.After(w.outageEnded) {
+	if !succeeded(r) {
+		if !r.unavoidable && w.fault(r) == faultNone && began.After(w.outageEnded) {
 			f.Lost++
 		}
 		return
 	}
-	if r.Service == Shop && r.By.Zone != r.Zone {
+	if r.Service == Shop && r.AnsweredBy.Zone != r.Zone {
 		f.Outside++
 	}
-	if r.By.Version != r.version() && !u.changed && r.offered && w.offers(r) {
+	if r.AnsweredBy.Version != r.version() && !u.changed && r.hadVersion && w.hasVersion(r) {
 		u.changed = true
 		f.Changed++
 	}
 	if r.Service == Cart {
-		if u.session != nil && u.session != r.By && u.session.sound() {
+		if u.session != nil && u.session != r.AnsweredBy && u.session.working() {
 			f.Moved++
 		}
-		u.session = r.By
+		u.session = r.AnsweredBy
 	}
 }
 
-// version is what the user of a request is to get.
+// version returns the version that should answer the request.
 func (r *Request) version() string {
 	if r.Tag == Tag {
 		return Canary
@@ -63,10 +60,10 @@ func (r *Request) version() string {
 	return Baseline
 }
 
-// offers reports whether routers know of a sound instance of the user's version. Held
-// under mu.
-func (w *World) offers(r *Request) bool {
+// hasVersion reports whether routers know a working instance of the user's version. The
+// caller holds mu.
+func (w *World) hasVersion(r *Request) bool {
 	return slices.ContainsFunc(w.instances, func(i *Instance) bool {
-		return i.Service == r.Service && i.Version == r.version() && i.sound() && i.known.Before(time.Now())
+		return i.Service == r.Service && i.Version == r.version() && i.working() && i.known.Before(time.Now())
 	})
 }

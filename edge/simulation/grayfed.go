@@ -45,8 +45,7 @@ spec: { path: "/cart/**", upstream: cart }
 // Grayfed is the settings of edges, one in each zone.
 type Grayfed struct {
 	Config gateway.Config
-	// Health is for the edge of any zone. Who it is, what it sends to and whom it
-	// tells are set here.
+	// Health applies to every edge. The simulation sets the identity, the dialer and the sink.
 	Health         health.Options
 	PanicThreshold int
 	DrainTimeout   time.Duration
@@ -61,8 +60,8 @@ const (
 	gossipDelay = 100 * time.Millisecond
 )
 
-// grayfed is the edges. Each has a gateway, a health monitor and a catalog, which are
-// real and put together as package edge does. Registry and gossip are simulated.
+// grayfed is a [Router] with one edge per zone. Gateway, health monitor and catalog are
+// real, and assembled as in package edge. Registry and gossip are simulated.
 type grayfed struct {
 	world   *World
 	edges   map[string]*edge // by zone
@@ -124,14 +123,14 @@ type edge struct {
 	revision int64                                      // mu
 	known    map[string]Registration                    // mu; by instance id
 	pools    map[string]*pool                           // mu; by address
-	said     map[federation.Key]federation.HealthStatus // mu; by the monitor
+	statuses map[federation.Key]federation.HealthStatus // mu; by the monitor
 	idle     []*codec                                   // mu
 }
 
 func newEdge(f *grayfed, zone string, settings *Grayfed, seed uint64) (*edge, error) {
 	e := &edge{
 		grayfed: f, zone: zone, settings: settings,
-		known: make(map[string]Registration), pools: make(map[string]*pool), said: make(map[federation.Key]federation.HealthStatus),
+		known: make(map[string]Registration), pools: make(map[string]*pool), statuses: make(map[federation.Key]federation.HealthStatus),
 	}
 	h := settings.Health
 	h.Self, h.Zone, h.Incarnation = zone, zone, 1
@@ -159,7 +158,7 @@ func newEdge(f *grayfed, zone string, settings *Grayfed, seed uint64) (*edge, er
 	return e, e.gateway.SetConfig(settings.Config)
 }
 
-// lockedRand is random bits for any number of goroutines.
+// lockedRand is a random source that is safe for concurrent use.
 type lockedRand struct {
 	mu  sync.Mutex
 	rnd *rand.Rand // mu
@@ -223,22 +222,22 @@ func (e *edge) register(list []Registration) {
 	e.catalog.Apply(changes, revision)
 }
 
-// observed takes the monitor's records. As by gossip, the other edges get those of
-// endpoints that are not healthy, and their withdrawal.
+// observed receives the monitor's records. Like gossip, it sends the other edges only the
+// records of endpoints that are not healthy, and their withdrawals.
 func (e *edge) observed(records []federation.HealthRecord) {
 	e.catalog.ObserveHealth(time.Now(), records...)
 	var news []federation.HealthRecord
 	e.mu.Lock()
 	for _, r := range records {
-		before := e.said[r.Subject]
-		e.said[r.Subject] = r.Status
+		before := e.statuses[r.Subject]
+		e.statuses[r.Subject] = r.Status
 		if known, ok := e.known[r.Subject.ID]; ok && r.Status == federation.Unhealthy && before != federation.Unhealthy {
 			e.grayfed.world.reportEjected(known.Instance)
 		}
-		if !deviates(r.Status) {
+		if !isGossiped(r.Status) {
 			r.Status, r.Percent = federation.HealthUnknown, 0
 		}
-		if deviates(r.Status) || deviates(before) {
+		if isGossiped(r.Status) || isGossiped(before) {
 			news = append(news, r)
 		}
 	}
@@ -256,7 +255,7 @@ func (e *edge) observed(records []federation.HealthRecord) {
 	})
 }
 
-func deviates(status federation.HealthStatus) bool {
+func isGossiped(status federation.HealthStatus) bool {
 	return status == federation.Unhealthy || status == federation.Recovering
 }
 
@@ -267,7 +266,7 @@ func (e *edge) pool(address string) *pool {
 	return e.pools[address]
 }
 
-// probe takes the place of the connection that a health check opens.
+// probe simulates the connection that a health check opens.
 func (e *edge) probe(ctx context.Context, _, address string) (net.Conn, error) {
 	deadline, _ := ctx.Deadline() // each check has one
 	switch {
@@ -280,7 +279,7 @@ func (e *edge) probe(ctx context.Context, _, address string) (net.Conn, error) {
 	return nil, ctx.Err()
 }
 
-// probed is a connection that is closed and nothing else.
+// probed is a connection that can only be closed.
 type probed struct{ net.Conn }
 
 func (probed) Close() error { return nil }

@@ -8,61 +8,44 @@ import (
 // HAProxy's defaults, by its configuration manual:
 // https://docs.haproxy.org/2.6/configuration.html
 const (
-	haproxyRetries = 3           // retries; retry-on is conn-failure
-	haproxyTurn    = time.Second // before a retry at the same server
-	// timeout connect has no default: this is that of the manual's examples. Their
-	// timeout server is above the patience of clients.
+	haproxyRetries    = 3           // retries; retry-on is conn-failure
+	haproxyTurnaround = time.Second // before a retry at the same server
+	// timeout connect has no default, so this value is from the manual's examples. Their
+	// timeout server is longer than clientTimeout.
 	haproxyConnect = 5 * time.Second
 )
 
 // haproxyCheck is inter, fall and rise. inter bounds a check as well.
 var haproxyCheck = check{interval: 2 * time.Second, timeout: 2 * time.Second, fall: 3, rise: 2}
 
-// haproxy is a model of HAProxy: a backend for each version, with the servers of other
-// zones as backups (option allbackups), checks by HTTP, round robin, and option
-// redispatch, which moves the last retry to another server. [Cart] has no backups but
-// hash-type consistent, so that a session is found from every zone. Canaries are used as
-// long as one is up (nbsrv). What is off by default is off: observe, slowstart, maxconn.
+// haproxy is a model of one zone's HAProxy. Each version has a round-robin backend with
+// HTTP checks and the servers of other zones as backups (option allbackups). The last
+// retry goes to another server (option redispatch). [Cart] has no backups and hash-type
+// consistent, so that every zone finds a session. Canaries are used while one is up
+// (nbsrv). observe, slowstart and maxconn are off, as by default.
 type haproxy struct {
-	world   *World
-	proxies map[string]*haproxyProxy
-}
-
-type haproxyProxy struct {
 	proxy
 	turns map[string]int // World.mu; by service and version
 }
 
 // NewHAProxy returns the model of HAProxy.
 func NewHAProxy(w *World) (Router, error) {
-	a := &haproxy{world: w, proxies: make(map[string]*haproxyProxy)}
+	m := make(model)
 	for _, zone := range zones {
-		a.proxies[zone] = &haproxyProxy{proxy: proxy{world: w, zone: zone, check: haproxyCheck}, turns: make(map[string]int)}
+		m[zone] = &haproxy{proxy: proxy{world: w, zone: zone, check: haproxyCheck}, turns: make(map[string]int)}
 	}
-	return a, nil
+	return m, nil
 }
 
-// Register implements [Router].
-func (a *haproxy) Register(list []Registration) {
-	for _, zone := range zones {
-		a.proxies[zone].register(list, nil)
-	}
-}
-
-// Close implements [Router].
-func (a *haproxy) Close() {}
-
-// Serve implements [Router].
-func (a *haproxy) Serve(r *Request) {
-	p := a.proxies[r.Zone]
+func (p *haproxy) serve(r *Request) {
 	h := p.pick(r, nil)
 	for try := 0; h != nil; try++ {
-		out := h.pool.send(r, attempt{connect: haproxyConnect, until: r.Leaves})
+		out := h.pool.send(r, attempt{connect: haproxyConnect, until: r.Deadline})
 		switch {
 		case out.failure == failureNone:
 			r.Status = out.status
 			return
-		case !time.Now().Before(r.Leaves):
+		case !time.Now().Before(r.Deadline):
 			return
 		case out.wrote || try == haproxyRetries:
 			r.Status = 503
@@ -70,20 +53,20 @@ func (a *haproxy) Serve(r *Request) {
 		case try == haproxyRetries-1 || p.isDown(h):
 			h = p.pick(r, h)
 		default:
-			time.Sleep(haproxyTurn)
+			time.Sleep(haproxyTurnaround)
 		}
 	}
 	r.Status = 503
 }
 
-func (p *haproxyProxy) isDown(h *host) bool {
+func (p *haproxy) isDown(h *host) bool {
 	p.world.mu.Lock()
 	defer p.world.mu.Unlock()
 	return h.down
 }
 
 // pick chooses a server other than the one given, if there is another.
-func (p *haproxyProxy) pick(r *Request, not *host) *host {
+func (p *haproxy) pick(r *Request, not *host) *host {
 	w := p.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -109,7 +92,7 @@ func (p *haproxyProxy) pick(r *Request, not *host) *host {
 
 // up returns the servers of a backend that may be used: the backups only if no other is
 // up.
-func (p *haproxyProxy) up(service, version string) []*host {
+func (p *haproxy) up(service, version string) []*host {
 	up := filter(p.hosts, func(h *host) bool { return h.Service == service && h.Version == version && !h.down })
 	if here := filter(up, func(h *host) bool { return h.Zone == p.zone }); len(here) > 0 && service != Cart {
 		return here

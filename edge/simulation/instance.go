@@ -7,9 +7,9 @@ import (
 
 const (
 	workers = 2 // requests that an instance works on at once; others wait
-	// quick is how long an instance needs for a health check, or for a request that
+	// minLatency is how long an instance needs for a health check, or for a request that
 	// fails at once.
-	quick = 2 * time.Millisecond
+	minLatency = 2 * time.Millisecond
 	// missFactor is how much longer a request takes that misses the cache.
 	missFactor = 4
 )
@@ -19,15 +19,15 @@ type Instance struct {
 	Service, ID, Zone, Version string
 
 	world *World
-	index int       // by the order in which they were made
-	known time.Time // when every router has heard of it
+	index int       // in the order of creation
+	known time.Time // when every router knows it
 
 	// World.mu guards the rest.
 	process  *process // nil: nothing listens, and connections are refused
-	silent   bool     // its machine is gone, and nothing comes back from there
+	silent   bool     // its machine is off, so packets get no answer
 	draining bool     // it is registered as draining
 	slow     float64  // how much longer its work takes
-	misses   int      // so many requests will miss the cache
+	misses   int      // how many further requests will miss the cache
 	free     [workers]time.Time
 }
 
@@ -40,10 +40,10 @@ func (i *Instance) address() string {
 type process struct {
 	crashed chan struct{} // closed when it crashes: its connections are reset
 	closed  bool          // World.mu; it takes no more requests and has closed its idle connections
-	lost    bool          // World.mu; its machine vanished, and nobody is told
+	lost    bool          // World.mu; its machine lost power, so its connections were not reset
 }
 
-// start runs the program, whose cache misses so many requests.
+// start runs the program with a cache that misses the given number of requests.
 func (i *Instance) start(misses int) {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
@@ -51,15 +51,15 @@ func (i *Instance) start(misses int) {
 	i.silent, i.misses, i.free = false, misses, [workers]time.Time{}
 }
 
-// quit ends the program as frameworks do on SIGTERM: it refuses connections at once,
-// and answers the requests that it has.
+// quit stops the program as frameworks do on SIGTERM: it refuses new connections and
+// finishes the requests in flight.
 func (i *Instance) quit() {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	i.process.closed, i.process = true, nil
 }
 
-// crash ends the program, and the requests that it has break off.
+// crash kills the program, which resets its connections.
 func (i *Instance) crash() {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
@@ -67,8 +67,8 @@ func (i *Instance) crash() {
 	i.process.closed, i.process = true, nil
 }
 
-// vanish takes the machine away: whoever waits for it hears nothing.
-func (i *Instance) vanish() {
+// powerOff turns the machine off. Its connections hang.
+func (i *Instance) powerOff() {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	i.process.lost, i.process, i.silent = true, nil, true
@@ -92,9 +92,9 @@ func (i *Instance) isSilent() bool {
 	return silent
 }
 
-// sound reports whether nothing is wrong with the instance and it may be sent requests.
-// One that is merely busy, or whose cache is cold, is sound. Held under mu.
-func (i *Instance) sound() bool {
+// working reports whether the instance has no fault and is not draining. High load and a
+// cold cache are not faults. The caller holds mu.
+func (i *Instance) working() bool {
 	return i.process != nil && !i.draining && i.slow == 1 && i.Zone != i.world.brokenZone
 }
 
@@ -119,12 +119,12 @@ func (i *Instance) accept(r *Request) (by *process, at time.Time, status int) {
 	took, status := time.Duration(float64(r.Work)*i.slow), 200
 	switch i.world.fault(r) {
 	case faultURL:
-		took, status = quick, 503
+		took, status = minLatency, 503
 	case faultService:
 		status = 503
 	case faultNone:
 		if i.Zone == i.world.brokenZone {
-			took, status = quick, 503
+			took, status = minLatency, 503
 		} else if i.misses > 0 {
 			i.misses--
 			took *= missFactor
@@ -135,7 +135,7 @@ func (i *Instance) accept(r *Request) (by *process, at time.Time, status int) {
 	return i.process, *free, status
 }
 
-// nextFree is when the worker is free that will be the first. Held under mu.
+// nextFree returns the time at which the first worker becomes free. The caller holds mu.
 func (i *Instance) nextFree() *time.Time {
 	first := &i.free[0]
 	for n := range i.free {
@@ -146,14 +146,14 @@ func (i *Instance) nextFree() *time.Time {
 	return first
 }
 
-// probe is a health check by HTTP from a zone. It reports whether the instance has
-// answered within the timeout, and takes as long as that.
+// probe simulates an HTTP health check from a zone, including its duration. It reports
+// whether the instance answered within the timeout.
 func (i *Instance) probe(zone string, timeout time.Duration) bool {
 	up, silent := i.state()
 	took := i.roundTrip(zone)
 	if up {
 		i.world.mu.Lock()
-		took += quick + max(0, time.Until(*i.nextFree())) // it waits for a worker like any request
+		took += minLatency + max(0, time.Until(*i.nextFree())) // it waits for a worker like any request
 		i.world.mu.Unlock()
 	}
 	took = time.Until(i.world.arrival(zone, time.Now().Add(took)))

@@ -25,7 +25,7 @@ func TestEnvoyPriorities(t *testing.T) {
 		{healthy: [2]int{5, 65}, here: 7, panics: [2]bool{true, false}},
 		{healthy: [2]int{0, 0}, here: 100, panics: [2]bool{true, true}},
 	} {
-		p := &envoyProxy{proxy: proxy{zone: zones[0]}}
+		p := &envoy{proxy: proxy{zone: zones[0]}}
 		for n := range 100 {
 			for level, zone := range zones[:2] {
 				p.hosts = append(p.hosts, &host{Instance: &Instance{Service: Shop, Zone: zone}, down: n >= test.healthy[level]})
@@ -61,7 +61,7 @@ func inWorld(t *testing.T, newRouter func(*World) (Router, error), test func(*Wo
 		router.Register(w.registered())
 		time.Sleep(settle)
 		test(w, router)
-		close(w.over)
+		close(w.done)
 		w.tasks.Wait()
 		router.Close()
 	})
@@ -71,7 +71,7 @@ func inWorld(t *testing.T, newRouter func(*World) (Router, error), test func(*Wo
 // tenth of the cluster is out. A successful check brings it back.
 func TestEnvoyEjection(t *testing.T) {
 	inWorld(t, NewEnvoy, func(w *World, router Router) {
-		p := router.(*envoy).proxies[zones[0]]
+		p := router.(model)[zones[0]].(*envoy)
 		ejected := func(h *host) bool {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -111,7 +111,7 @@ func TestHAProxyRetries(t *testing.T) {
 		slowest := func() (slowest time.Duration) {
 			for range baselines {
 				began := time.Now()
-				r := &Request{Zone: zones[0], Service: Shop, Leaves: began.Add(patience)}
+				r := &Request{Zone: zones[0], Service: Shop, Deadline: began.Add(clientTimeout)}
 				if router.Serve(r); r.Status != 200 {
 					t.Errorf("answered %d", r.Status)
 				}
@@ -119,7 +119,7 @@ func TestHAProxyRetries(t *testing.T) {
 			}
 			return slowest.Round(time.Second)
 		}
-		w.some(Shop, zones[0], Baseline)[0].crash()
+		w.find(Shop, zones[0], Baseline)[0].crash()
 		if took := slowest(); took != 2*time.Second {
 			t.Errorf("the request to the crashed server took %s, want 2s", took)
 		}

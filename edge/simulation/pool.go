@@ -2,36 +2,36 @@ package simulation
 
 import "time"
 
-// pool is the connections of one proxy to one instance. Idle ones are used again, also
-// when the machine at the other end has vanished: the proxy cannot know.
+// pool holds one proxy's connections to one instance. It reuses idle connections even if
+// the instance's machine is off, because a proxy cannot know that.
 type pool struct {
 	instance *Instance
 	zone     string   // of the proxy
 	idle     int      // World.mu
-	process  *process // World.mu; that the idle ones lead to
+	process  *process // World.mu; at the other end of the idle connections
 }
 
-// attempt is how long a proxy waits for an instance.
+// attempt holds the limits of one attempt.
 type attempt struct {
 	connect time.Duration   // for a connection
 	until   time.Time       // for everything; zero: no limit
-	stop    <-chan struct{} // ends the attempt at once; nil: nothing does
-	fresh   bool            // an idle connection will not do
+	stop    <-chan struct{} // cancels the attempt; may be nil
+	fresh   bool            // it needs a new connection
 }
 
 // failure is how an attempt failed.
 type failure uint8
 
 const (
-	failureNone        failure = iota
-	failureRefused             // the connection was refused
-	failureUnreached           // no connection came about in time
-	failureBroken              // the connection was reset before the response
-	failureLate                // the response did not come in time
-	failureInterrupted         // the proxy gave the attempt up
+	failureNone           failure = iota
+	failureRefused                // the connection was refused
+	failureConnectTimeout         // connecting timed out
+	failureReset                  // the connection was reset before the response
+	failureTimeout                // the response did not come in time
+	failureInterrupted            // the proxy cancelled the attempt
 )
 
-// outcome is what became of an attempt.
+// outcome is the result of an attempt.
 type outcome struct {
 	failure failure
 	status  int
@@ -83,14 +83,14 @@ func (p *pool) send(r *Request, a attempt) (out outcome) {
 			out.failure = r.wait(never, nil, a)
 		}
 		// A POST that the instance had begun to work on may not be sent again.
-		r.excused = r.Method == post && (out.failure == failureBroken || w.isLost(to))
+		r.unavoidable = r.Method == post && (out.failure == failureReset || w.isLost(to))
 	case i.isSilent():
 		out.failure = r.wait(never, nil, a)
 	default:
-		out.failure = failureBroken
+		out.failure = failureReset
 	}
 	if out.failure == failureNone {
-		out.status, r.By = status, i
+		out.status, r.AnsweredBy = status, i
 		p.put(to)
 	}
 	return out
@@ -108,21 +108,21 @@ func (p *pool) connect(r *Request, trip time.Duration, a attempt) failure {
 	case failed != failureNone:
 		return failed
 	case unreached:
-		return failureUnreached
+		return failureConnectTimeout
 	case !up:
 		return failureRefused
 	}
 	return failureNone
 }
 
-// never is when something happens that does not.
+// never is the time of an event that does not happen.
 var never time.Time
 
-// wait waits for something that happens at a time, until it does or the attempt ends.
+// wait waits until the given time, a reset, or the end of the attempt.
 func (r *Request) wait(at time.Time, reset <-chan struct{}, a attempt) failure {
 	until, failed := at, failureNone
 	if at.IsZero() || !a.until.IsZero() && a.until.Before(at) {
-		until, failed = a.until, failureLate
+		until, failed = a.until, failureTimeout
 	}
 	var over <-chan time.Time
 	if !until.IsZero() {
@@ -134,12 +134,11 @@ func (r *Request) wait(at time.Time, reset <-chan struct{}, a attempt) failure {
 	case <-over:
 		return failed
 	case <-reset:
-		failed = failureBroken
+		failed = failureReset
 	case <-a.stop:
 		failed = failureInterrupted
 	}
-	// Many may hear of it at once. They continue one after the other, so that the same
-	// seed always has the same result.
+	// Many requests may wake up at once. Staggering them keeps the run deterministic.
 	time.Sleep(time.Duration(r.Rand % uint64(time.Millisecond)))
 	return failed
 }

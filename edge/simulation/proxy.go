@@ -1,12 +1,28 @@
 package simulation
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
-// proxy is what the models have in common: one in each zone, which knows the
-// registered instances and probes them.
+// model is a [Router] that consists of independent proxies, by zone.
+type model map[string]interface {
+	register([]Registration)
+	serve(*Request)
+}
+
+func (m model) Register(list []Registration) {
+	for _, zone := range zones {
+		m[zone].register(list)
+	}
+}
+
+func (m model) Serve(r *Request) { m[r.Zone].serve(r) }
+
+func (model) Close() {}
+
+// proxy is the part that all models share. It tracks the registered instances and probes them.
 type proxy struct {
 	world *World
 	zone  string
@@ -31,9 +47,8 @@ type host struct {
 	outlier outlier       // of Envoy
 }
 
-// register brings the hosts up to date. Those that drain count as gone: what they
-// work on may end.
-func (p *proxy) register(list []Registration, probed func(*host, bool)) {
+// register updates the hosts. Draining instances are removed, but finish their requests.
+func (p *proxy) register(list []Registration) {
 	w := p.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -49,7 +64,7 @@ func (p *proxy) register(list []Registration, probed func(*host, bool)) {
 			continue
 		}
 		h := &host{Instance: r.Instance, pool: &pool{instance: r.Instance, zone: p.zone}, gone: make(chan struct{})}
-		w.task(func() { p.watch(h, probed) })
+		w.tasks.Go(func() { p.watch(h) })
 		hosts = append(hosts, h)
 	}
 	for _, h := range p.hosts {
@@ -59,25 +74,25 @@ func (p *proxy) register(list []Registration, probed func(*host, bool)) {
 }
 
 // watch probes a host until it is gone.
-func (p *proxy) watch(h *host, probed func(*host, bool)) {
-	// A phase of its own, and one for each zone.
+func (p *proxy) watch(h *host) {
+	// Each host and zone starts at a different offset.
 	pause := p.check.interval * time.Duration(h.index%31+31*slices.Index(zones, p.zone)) / 97
 	for {
 		select {
 		case <-h.gone:
 			return
-		case <-p.world.over:
+		case <-p.world.done:
 			return
 		case <-time.After(pause):
 		}
 		began := time.Now()
 		ok := h.probe(p.zone, p.check.timeout)
-		p.probed(h, ok, probed)
+		p.probed(h, ok)
 		pause = max(0, p.check.interval-time.Since(began))
 	}
 }
 
-func (p *proxy) probed(h *host, ok bool, probed func(*host, bool)) {
+func (p *proxy) probed(h *host, ok bool) {
 	w := p.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,21 +106,18 @@ func (p *proxy) probed(h *host, ok bool, probed func(*host, bool)) {
 		h.down, h.streak = true, 0
 		w.ejected(h.Instance)
 	}
-	if probed != nil {
-		probed(h, ok)
+	// Envoy's successful_active_health_check_uneject_host is on by default.
+	if ok && h.outlier.ejected {
+		h.outlier.ejected, h.outlier.errors = false, 0
 	}
 }
 
-// byHash returns the host that a key belongs to: the one with the highest hash of both
-// (Thaler and Ravishankar 1998). Like the rings of Envoy and HAProxy, it moves only
-// the keys of a host that comes or goes, and it shares them out more evenly.
+// byHash returns a key's host by rendezvous hashing (Thaler and Ravishankar 1998). Like
+// the rings of Envoy and HAProxy, it moves only the keys of a host that is added or
+// removed. It spreads keys more evenly than they do.
 func byHash(hosts []*host, key uint64) *host {
-	return slices.MaxFunc(hosts, func(a, b *host) int {
-		if mix(key^uint64(a.index+1)*0x9e3779b97f4a7c15) < mix(key^uint64(b.index+1)*0x9e3779b97f4a7c15) {
-			return -1
-		}
-		return 1
-	})
+	score := func(h *host) uint64 { return mix(key ^ uint64(h.index+1)*0x9e3779b97f4a7c15) }
+	return slices.MaxFunc(hosts, func(a, b *host) int { return cmp.Compare(score(a), score(b)) })
 }
 
 // mix is the output function of SplitMix64 (Steele, Lea, Flood 2014).

@@ -1,34 +1,32 @@
-// Package simulation runs a catalogue of everyday troubles against grayfed's real
-// gateway, and against small models of Envoy and HAProxy with their defaults.
+// Package simulation runs everyday failure scenarios against grayfed's real gateway, and
+// against small models of Envoy and HAProxy with their default settings.
 //
-// Zones, instances and clients are simulated; see [World]. Everything goes by the
-// clock of the machine, so that [Run] belongs in a testing/synctest bubble, where an
-// hour takes seconds.
+// Zones, instances and clients are simulated; see [World]. They use package time, so call
+// [Run] in a testing/synctest bubble, where an hour takes seconds.
 package simulation
 
 import "time"
 
 // Router answers the requests of all zones, by one proxy in each.
 type Router interface {
-	// Register takes the instances that are registered.
+	// Register sets the complete list of registered instances.
 	Register([]Registration)
-	// Serve has a request answered by an instance, or answers it itself.
+	// Serve forwards a request to an instance, or replies locally.
 	Serve(*Request)
-	// Close ends what the router does on its own. Nothing is served any more.
+	// Close stops the router's goroutines. No request may follow.
 	Close()
 }
 
 // Options describe a run.
 type Options struct {
-	Seed   uint64        // of everything that is left to chance
+	Seed   uint64        // for all random decisions
 	Length time.Duration // how long clients send requests
-	// Router makes the router to try.
+	// Router creates the router under test.
 	Router func(*World) (Router, error)
 }
 
-// Run lets clients send requests through a router while there is trouble, and
-// returns what they experienced.
-func Run(t Trouble, o Options) (Figures, error) {
+// Run sends requests through a router during a scenario, and returns the results.
+func Run(s Scenario, o Options) (Figures, error) {
 	w := newWorld(o.Seed, o.Length)
 	router, err := o.Router(w)
 	if err != nil {
@@ -38,10 +36,10 @@ func Run(t Trouble, o Options) (Figures, error) {
 	router.Register(w.registered())
 	time.Sleep(settle)
 	w.until = time.Now().Add(o.Length)
-	w.task(func() { t.Script(w, o.Length) })
+	w.tasks.Go(func() { s.Script(w, o.Length) })
 	w.send()
-	w.visits.Wait()
-	close(w.over)
+	w.requests.Wait()
+	close(w.done)
 	w.tasks.Wait()
 	router.Close()
 	return w.figures, nil

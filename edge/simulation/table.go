@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Row is what clients have experienced in one trouble, by router. The first router is
-// compared with the others.
+// Row holds the results of one scenario, by router. The first router is compared with the
+// others.
 type Row struct {
-	Trouble string
-	Figures []Figures
+	Scenario string
+	Figures  []Figures
 }
 
 var columns = []struct {
@@ -33,10 +33,10 @@ const (
 	Worse  Verdict = "worse" // than one of the others
 )
 
-// Verdict compares the first router with the others, and names the figure that made it
-// worse. Other figures than the requests lost count only against a router that does not
-// lose more: whoever gives requests up has fewer to send elsewhere.
-func (r *Row) Verdict() (v Verdict, why string) {
+// Verdict compares the first router with the others. If it is worse, reason names the
+// column. A router is never worse than one that loses more requests, because dropping
+// requests also lowers the other figures.
+func (r *Row) Verdict() (v Verdict, reason string) {
 	first, v := &r.Figures[0], Better
 	for n := range r.Figures[1:] {
 		other := &r.Figures[n+1]
@@ -50,25 +50,25 @@ func (r *Row) Verdict() (v Verdict, why string) {
 	return v, ""
 }
 
-// worse names the first column in which a did worse than b; empty: in none.
+// worse returns the first column in which a did worse than b, or "".
 func worse(a, b *Figures) string {
 	if b.Lost > a.Lost {
 		return ""
 	}
 	for _, column := range columns {
-		if more(column.value(a), column.value(b)) {
+		if significantlyMore(column.value(a), column.value(b)) {
 			return column.name
 		}
 	}
 	return ""
 }
 
-// more reports whether a count is above another by more than chance explains: by two
-// standard deviations of their difference, and by a quarter, since one event can move all
-// sessions of an instance.
-func more(a, b int) bool { return 4*a > 5*b && (a-b)*(a-b) > 4*(a+b) }
+// significantlyMore reports whether a exceeds b by two standard deviations of their
+// difference. It must also exceed b by a quarter, because one event can move all sessions
+// of an instance.
+func significantlyMore(a, b int) bool { return 4*a > 5*b && (a-b)*(a-b) > 4*(a+b) }
 
-// Table renders rows for people; routers are their names.
+// Table formats rows as text, with the routers' names as headings.
 func Table(routers []string, rows []Row) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-34s%9s", "", "")
@@ -85,7 +85,7 @@ func Table(routers []string, rows []Row) string {
 	fmt.Fprintf(&b, "  %s is", routers[0])
 	for i := range rows {
 		row := &rows[i]
-		fmt.Fprintf(&b, "\n%-34s%9d", row.Trouble, row.Figures[0].Requests)
+		fmt.Fprintf(&b, "\n%-34s%9d", row.Scenario, row.Figures[0].Requests)
 		for _, column := range columns {
 			b.WriteString("  ")
 			for n := range row.Figures {

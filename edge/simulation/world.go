@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// The services. Both are under the same troubles.
+// The services. Every scenario affects both.
 const (
 	Shop = "shop" // any instance can answer
 	Cart = "cart" // an instance keeps the sessions of its users in memory
 )
 
-// The versions. Users with the tag [Tag] are to get the canary.
+// The versions. Users with the tag [Tag] should get the canary.
 const (
 	Baseline = "v1"
 	Canary   = "v2"
@@ -35,40 +35,40 @@ var (
 	services = []string{Shop, Cart}
 )
 
-// fault is what keeps every instance of a service from answering a request.
+// fault is a failure that affects a request at every instance.
 type fault uint8
 
 const (
 	faultNone    fault = iota
-	faultURL           // the URL fails, whoever is asked
-	faultService       // something fails that the service depends on
+	faultURL           // the URL fails
+	faultService       // a dependency of the service fails
 )
 
 // World is zones with instances, clients in each zone, and a router between them.
 type World struct {
-	router Router
-	rnd    *rand.Rand // of the clients
-	until  time.Time  // when the clients stop
-	over   chan struct{}
-	tasks  sync.WaitGroup
-	visits sync.WaitGroup
-	users  []*user
+	router   Router
+	rnd      *rand.Rand // of the clients
+	until    time.Time  // when the clients stop
+	done     chan struct{}
+	tasks    sync.WaitGroup
+	requests sync.WaitGroup
+	users    []*user
 
 	mu          sync.Mutex
 	instances   []*Instance     // mu; the registered ones
-	made        int             // mu
+	created     int             // mu
 	badURL      map[string]bool // mu
 	outage      bool            // mu; faultService
 	failing     uint64          // mu; percent of the requests that fail at every instance
-	brokenZone  string          // mu; where instances lack something that they depend on
+	brokenZone  string          // mu; the zone in which a dependency fails
 	outageEnded time.Time       // mu
 	tries       int             // mu; how often clients send a request that fails
-	still       standstill      // mu
+	freeze      freeze          // mu
 	figures     Figures         // mu
 }
 
-// standstill is when the machine of a zone's proxy stands still.
-type standstill struct {
+// freeze is a period in which the machine of a zone's proxy is paused.
+type freeze struct {
 	zone     string
 	from, to time.Time
 }
@@ -76,7 +76,7 @@ type standstill struct {
 func newWorld(seed uint64, length time.Duration) *World {
 	w := &World{
 		rnd: rand.New(rand.NewPCG(seed, 0)), until: time.Now().Add(length),
-		over: make(chan struct{}), tries: 1,
+		done: make(chan struct{}), tries: 1,
 	}
 	for _, service := range services {
 		for _, zone := range zones {
@@ -92,17 +92,12 @@ func newWorld(seed uint64, length time.Duration) *World {
 	return w
 }
 
-// task runs something that ends by itself when the world is over.
-func (w *World) task(run func()) { w.tasks.Go(run) }
-
-// sleep waits, and reports whether the world is still there.
+// sleep waits for d. It returns false if the run ends first.
 func (w *World) sleep(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
-	case <-w.over:
+	case <-w.done:
 		return false
 	}
 }
@@ -110,8 +105,8 @@ func (w *World) sleep(d time.Duration) bool {
 // start starts an instance and registers it.
 func (w *World) start(service, zone, version string) *Instance {
 	w.mu.Lock()
-	n := w.made
-	w.made++
+	n := w.created
+	w.created++
 	w.mu.Unlock()
 	i := &Instance{
 		Service: service, ID: fmt.Sprintf("%s-%s-%d", service, zone, n), Zone: zone, Version: version,
@@ -125,7 +120,7 @@ func (w *World) start(service, zone, version string) *Instance {
 	return i
 }
 
-// drain has routers send nothing new to an instance.
+// drain makes routers stop sending new requests to an instance.
 func (w *World) drain(i *Instance) {
 	w.mu.Lock()
 	i.draining = true
@@ -141,7 +136,7 @@ func (w *World) remove(i *Instance) {
 	w.announce()
 }
 
-// retire ends an instance in order: nothing new is sent there when it ends.
+// retire drains an instance and then stops it.
 func (w *World) retire(i *Instance) {
 	w.drain(i)
 	time.Sleep(5 * time.Second)
@@ -149,12 +144,12 @@ func (w *World) retire(i *Instance) {
 	w.remove(i)
 }
 
-// announce tells the router what is registered, after a while.
+// announce passes the registrations to the router after the discovery delay.
 func (w *World) announce() {
 	if w.router == nil {
-		return // it asks when it begins
+		return // Run passes the initial list
 	}
-	w.task(func() {
+	w.tasks.Go(func() {
 		if w.sleep(discovery) {
 			w.router.Register(w.registered())
 		}
@@ -177,9 +172,9 @@ func (w *World) registered() []Registration {
 	return list
 }
 
-// some returns the registered instances of a service and version in a zone; an
+// find returns the registered instances of a service and version in a zone; an
 // empty string stands for any.
-func (w *World) some(service, zone, version string) (found []*Instance) {
+func (w *World) find(service, zone, version string) (found []*Instance) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, i := range w.instances {
@@ -190,7 +185,7 @@ func (w *World) some(service, zone, version string) (found []*Instance) {
 	return found
 }
 
-// fault returns what keeps every instance from answering a request. Held under mu.
+// fault returns the fault that affects a request. The caller holds mu.
 func (w *World) fault(r *Request) fault {
 	switch {
 	case w.outage:
@@ -217,25 +212,25 @@ func (w *World) reportEjected(i *Instance) {
 	w.ejected(i)
 }
 
-// ejected is reportEjected held under mu.
+// ejected is reportEjected for callers that hold mu.
 func (w *World) ejected(i *Instance) {
-	if i.sound() {
+	if i.working() {
 		w.figures.Ejected++
 	}
 }
 
-// isLost reports whether the machine of a program has vanished.
+// isLost reports whether the machine of a process has lost power.
 func (w *World) isLost(p *process) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return p.lost
 }
 
-// arrival returns when a proxy notices what arrives at a time.
+// arrival returns when a zone's proxy sees a packet that arrives at the given time.
 func (w *World) arrival(zone string, at time.Time) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s := &w.still; s.zone == zone && !at.Before(s.from) && at.Before(s.to) {
+	if s := &w.freeze; s.zone == zone && !at.Before(s.from) && at.Before(s.to) {
 		return s.to
 	}
 	return at

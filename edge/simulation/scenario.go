@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// Trouble is something that happens every day.
-type Trouble struct {
+// Scenario is an everyday failure or change.
+type Scenario struct {
 	Name string
-	// Script makes the trouble, which is to end within the given time.
+	// Script plays the scenario. It must return within the given time.
 	Script func(w *World, length time.Duration)
 }
 
-// The names of troubles of which users may not notice anything.
+// The names of the scenarios that must have no effect on users.
 const (
 	Nothing = "nothing happens"
 	BadURL  = "one bad URL"
 )
 
-// Troubles are the catalogue.
-func Troubles() []Trouble {
-	return []Trouble{
+// Scenarios returns all scenarios.
+func Scenarios() []Scenario {
+	return []Scenario{
 		{Nothing, func(*World, time.Duration) {}},
 		{BadURL, badURL},
 		{"one slow instance", slowInstance},
@@ -49,23 +49,23 @@ func badURL(w *World, _ time.Duration) {
 func slowInstance(w *World, length time.Duration) {
 	time.Sleep(length / 10)
 	for _, service := range services {
-		w.some(service, zones[0], Baseline)[0].setSlow(20)
+		w.find(service, zones[0], Baseline)[0].setSlow(20)
 	}
 	time.Sleep(length / 2)
 	for _, service := range services {
-		w.some(service, zones[0], Baseline)[0].setSlow(1)
+		w.find(service, zones[0], Baseline)[0].setSlow(1)
 	}
 }
 
-// deploy: all instances are replaced, one after the other in each zone. Each new one is
-// there before the old one ends, which takes no more requests a moment before routers
-// hear of it.
+// deploy: all instances are replaced, one at a time in each zone. Each new one starts
+// before the old one stops. The old one refuses requests shortly before routers learn of
+// that.
 func deploy(w *World, length time.Duration) {
 	for _, service := range services {
 		for _, zone := range zones {
 			time.Sleep(137 * time.Millisecond)
-			w.task(func() {
-				for _, i := range w.some(service, zone, "") {
+			w.tasks.Go(func() {
+				for _, i := range w.find(service, zone, "") {
 					time.Sleep(length / 8)
 					w.start(service, zone, i.Version)
 					time.Sleep(time.Second)
@@ -77,15 +77,15 @@ func deploy(w *World, length time.Duration) {
 	}
 }
 
-// coldCache: an instance of each service in each zone crashes, is away for five
+// coldCache: an instance of each service in each zone crashes, is down for five
 // seconds, and then has to fill its cache.
 func coldCache(w *World, length time.Duration) {
 	time.Sleep(length / 10)
 	for _, service := range services {
 		for _, zone := range zones {
-			i := w.some(service, zone, Baseline)[1]
+			i := w.find(service, zone, Baseline)[1]
 			i.crash()
-			w.task(func() {
+			w.tasks.Go(func() {
 				time.Sleep(5 * time.Second)
 				i.start(100)
 			})
@@ -107,7 +107,7 @@ func autoscaler(w *World, length time.Duration) {
 	time.Sleep(length / 4)
 	for _, i := range more {
 		time.Sleep(time.Millisecond)
-		w.task(func() { w.retire(i) })
+		w.tasks.Go(func() { w.retire(i) })
 	}
 }
 
@@ -117,12 +117,12 @@ func halfZone(w *World, length time.Duration) {
 	time.Sleep(length / 10)
 	var gone []*Instance
 	for _, service := range services {
-		gone = append(gone, w.some(service, zones[0], Baseline)[:baselines/2]...)
-		gone = append(gone, w.some(service, zones[0], Canary)...)
+		gone = append(gone, w.find(service, zones[0], Baseline)[:baselines/2]...)
+		gone = append(gone, w.find(service, zones[0], Canary)...)
 	}
 	for _, i := range gone {
 		time.Sleep(time.Millisecond)
-		i.vanish()
+		i.powerOff()
 	}
 	time.Sleep(length / 2)
 	for _, i := range gone {
@@ -134,9 +134,9 @@ func halfZone(w *World, length time.Duration) {
 // two seconds later. A fixed version follows.
 func crashedRelease(w *World, length time.Duration) {
 	time.Sleep(length / 10)
-	for _, i := range w.some("", "", Canary) {
+	for _, i := range w.find("", "", Canary) {
 		i.crash()
-		w.task(func() {
+		w.tasks.Go(func() {
 			time.Sleep(2 * time.Second)
 			w.remove(i)
 			time.Sleep(length / 4)
@@ -146,8 +146,8 @@ func crashedRelease(w *World, length time.Duration) {
 	}
 }
 
-// brokenZone: what the instances of a zone depend on fails for half of the time. Their health
-// checks do not notice.
+// brokenZone: a dependency of one zone's instances fails for half of the time. Their
+// health checks still pass.
 func brokenZone(w *World, length time.Duration) {
 	set := func(zone string) {
 		w.mu.Lock()
@@ -169,8 +169,8 @@ func partialOutage(w *World, length time.Duration) {
 	w.failing = 33
 }
 
-// retryStorm: what all services depend on fails for ten seconds, and every browser
-// sends what fails two more times.
+// retryStorm: a dependency of all services fails for ten seconds, and every client retries
+// twice.
 func retryStorm(w *World, length time.Duration) {
 	w.mu.Lock()
 	w.tries = 3
@@ -190,18 +190,17 @@ func cancelsAll(w *World, length time.Duration) {
 		service := services[n%2]
 		r := &Request{
 			Zone: zones[0], Service: service, Method: http.MethodGet, Path: url(service, 0),
-			Work: meanWork, Rand: mix(n), Leaves: time.Now().Add(10 * time.Millisecond),
+			Work: meanWork, Rand: mix(n), Deadline: time.Now().Add(10 * time.Millisecond),
 		}
-		w.visits.Go(func() { w.router.Serve(r) })
+		w.requests.Go(func() { w.router.Serve(r) })
 	}
 }
 
-// clockSteps: the machine of a zone's proxy stands still for four seconds, as when it
-// moves to another host. For its programs the clock steps: what they wait for is
-// suddenly late.
+// clockSteps: the machine of one zone's proxy freezes for four seconds, as in a live
+// migration. Its clock then jumps, and pending operations seem late.
 func clockSteps(w *World, length time.Duration) {
 	from := time.Now().Add(length / 4)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.still = standstill{zone: zones[0], from: from, to: from.Add(4 * time.Second)}
+	w.freeze = freeze{zone: zones[0], from: from, to: from.Add(4 * time.Second)}
 }
