@@ -71,7 +71,7 @@ func serve() int {
 	return 0
 }
 
-// registered is a "grayfed register" under way.
+// registered is a "grayfed register" in progress.
 type registered struct {
 	t       *testing.T
 	command *exec.Cmd
@@ -350,7 +350,7 @@ func TestRegisterNeedsAProgramThatServes(t *testing.T) {
 	})
 }
 
-// TestRegisterRefused: a program that no edge will take does not go on as if it
+// TestRegisterRefused: a program that no edge will take does not continue as if it
 // were registered.
 func TestRegisterRefused(t *testing.T) {
 	edge := newStandIn(t, true) // wants a token

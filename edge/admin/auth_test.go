@@ -408,6 +408,14 @@ func TestCertificateIsReadAgain(t *testing.T) {
 	}
 }
 
+func TestCertificateHasMetrics(t *testing.T) {
+	s := newSecured(t)
+	want := `grayfed_certificate_expiration_timestamp_seconds{file="` + s.certFile + `",name="admin.address"}`
+	if got := s.ask(http.MethodGet, "/metrics", "", readToken); !strings.Contains(string(got.body), want) {
+		t.Errorf("no %s in\n%s", want, got.body)
+	}
+}
+
 // TestServerTakesTheNewCertificate: handshakes use what was read last.
 func TestServerTakesTheNewCertificate(t *testing.T) {
 	s := newSecured(t)

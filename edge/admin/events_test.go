@@ -302,7 +302,7 @@ func TestStreamsEndWithTheirToken(t *testing.T) {
 	write(t, s.tokensFile, "register billing "+writeToken+"\nread "+kept+"\n")
 	for _, token := range []string{readToken, writeToken} {
 		if text, closed := ended(streams[token]); !closed {
-			t.Errorf("a stream goes on: %s", text)
+			t.Errorf("a stream continues: %s", text)
 		}
 	}
 	eventually(t, func() error {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -88,7 +89,7 @@ func validateExplain(r *api.ExplainRequest) federation.FieldErrors {
 
 // isToken reports whether text is a token (RFC 9110, 5.6.2) of a reasonable length.
 func isToken(text string) bool {
-	return len(text) <= federation.MaxNameLength && isVisible(text) && !strings.ContainsAny(text, `"(),/:;<=>?@[\]{}`)
+	return len(text) <= federation.MaxNameLength && codec.IsToken(text)
 }
 
 // isVisible reports whether text is printable ASCII without spaces, and neither empty nor too long.
@@ -98,5 +99,5 @@ func isVisible(text string) bool {
 
 // isFieldValue reports whether text has no control characters except tab (RFC 9110, 5.5).
 func isFieldValue(text string) bool {
-	return len(text) <= maxExplainText && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f })
+	return len(text) <= maxExplainText && codec.IsFieldValue(text)
 }

@@ -14,7 +14,7 @@ type panickingStatus struct{ Status }
 
 func (panickingStatus) Registry() api.Registry { panic("status") }
 
-// A handler that panics answers 500, and others go on.
+// A handler that panics answers 500, and others continue.
 func TestPanicCostsOneRequest(t *testing.T) {
 	var panics atomic.Int64
 	r := newRig(t, func(o *Options) {

@@ -289,7 +289,7 @@ func TestReadEvents(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, ids, err)
 		}
 		if c.err == "EOF" && signs != strings.Count(c.stream, "\n") {
-			t.Errorf("%s: %d signs of life", name, signs)
+			t.Errorf("%s: %d keepalives", name, signs)
 		}
 	}
 }

@@ -60,7 +60,7 @@ type Registry struct {
 	Registered bool `json:"registered"`
 	// Owned counts the instances whose heartbeats this edge tracks.
 	Owned int `json:"owned"`
-	// Orphans counts the instances of all edges that no living edge owns.
+	// Orphans counts the instances of all edges that no live edge owns.
 	Orphans int `json:"orphans"`
 	// Stale counts the instances of all edges that are kept without accepted heartbeats.
 	Stale int `json:"stale"`

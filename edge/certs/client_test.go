@@ -58,7 +58,7 @@ func TestClientVerifies(t *testing.T) {
 	}
 	replace(t, ca, a.pem)
 	client.Reload()
-	// What cannot be used leaves what is in force.
+	// What cannot be used leaves what is active.
 	replace(t, ca, []byte("nothing"))
 	client.Reload()
 	if _, err := dial("x.test"); err != nil {

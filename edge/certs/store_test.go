@@ -309,7 +309,7 @@ func TestChangeWithinTheClockTick(t *testing.T) {
 	}
 }
 
-// TestTicketsOutliveCertificates: a session of before a change goes on.
+// TestTicketsOutliveCertificates: a session of before a change continues.
 func TestTicketsOutliveCertificates(t *testing.T) {
 	a, dir := newAuthority(t, "ca"), t.TempDir()
 	first, second := a.issue(1, ellipticKey(t), "x.test"), a.issue(2, ellipticKey(t), "x.test")

@@ -15,7 +15,7 @@ import (
 // keeper is what keeps one pair: a listener's store, or a client.
 type keeper struct {
 	settle func()
-	serial func() int64 // of the certificate in force
+	serial func() int64 // of the active certificate
 }
 
 type keep func(t *testing.T, files Pair, now func() time.Time, reg prometheus.Registerer, log *slog.Logger) keeper
@@ -72,26 +72,26 @@ func keepClient(t *testing.T, files Pair, now func() time.Time, reg prometheus.R
 func TestCertificateOutOfItsTime(t *testing.T) {
 	type span struct{ from, until int } // hours from now
 	for what, c := range map[string]struct {
-		inForce, next span
-		later         int // hours that pass after the change
-		taken         bool
-		rejected      float64 // reloads
-		warnings      int
+		active, next span
+		later        int // hours that pass after the change
+		taken        bool
+		rejected     float64 // reloads
+		warnings     int
 	}{
-		"valid for valid":                    {inForce: span{-1, 5}, next: span{-1, 2}, taken: true},
-		"expired for valid":                  {inForce: span{-1, 5}, next: span{-9, -1}, rejected: 1},
-		"future for valid":                   {inForce: span{-1, 5}, next: span{1, 9}, rejected: 1},
-		"future for valid, in its time":      {inForce: span{-1, 5}, next: span{1, 9}, later: 2, taken: true, rejected: 1},
-		"future for valid, that expires":     {inForce: span{-1, 5}, next: span{7, 9}, later: 6, taken: true, rejected: 1, warnings: 1},
-		"expired for valid, that expires":    {inForce: span{-1, 5}, next: span{-9, -1}, later: 6, rejected: 1},
-		"valid for expired":                  {inForce: span{-9, -2}, next: span{-1, 5}, taken: true, warnings: 1},
-		"future for expired":                 {inForce: span{-9, -2}, next: span{1, 5}, taken: true, warnings: 2},
-		"expired for longer expired":         {inForce: span{-9, -2}, next: span{-9, -1}, taken: true, warnings: 2},
-		"longer expired for expired":         {inForce: span{-9, -2}, next: span{-9, -3}, rejected: 1, warnings: 1},
-		"expired for future":                 {inForce: span{1, 5}, next: span{-9, -1}, rejected: 1, warnings: 1},
-		"valid for future, though for less":  {inForce: span{1, 5}, next: span{-1, 2}, taken: true, warnings: 1},
-		"sooner future for future, rejected": {inForce: span{3, 9}, next: span{1, 5}, rejected: 1, warnings: 1},
-		"sooner future for future, it comes": {inForce: span{3, 9}, next: span{1, 5}, later: 2, taken: true, rejected: 1, warnings: 1},
+		"valid for valid":                    {active: span{-1, 5}, next: span{-1, 2}, taken: true},
+		"expired for valid":                  {active: span{-1, 5}, next: span{-9, -1}, rejected: 1},
+		"future for valid":                   {active: span{-1, 5}, next: span{1, 9}, rejected: 1},
+		"future for valid, in its time":      {active: span{-1, 5}, next: span{1, 9}, later: 2, taken: true, rejected: 1},
+		"future for valid, that expires":     {active: span{-1, 5}, next: span{7, 9}, later: 6, taken: true, rejected: 1, warnings: 1},
+		"expired for valid, that expires":    {active: span{-1, 5}, next: span{-9, -1}, later: 6, rejected: 1},
+		"valid for expired":                  {active: span{-9, -2}, next: span{-1, 5}, taken: true, warnings: 1},
+		"future for expired":                 {active: span{-9, -2}, next: span{1, 5}, taken: true, warnings: 2},
+		"expired for longer expired":         {active: span{-9, -2}, next: span{-9, -1}, taken: true, warnings: 2},
+		"longer expired for expired":         {active: span{-9, -2}, next: span{-9, -3}, rejected: 1, warnings: 1},
+		"expired for future":                 {active: span{1, 5}, next: span{-9, -1}, rejected: 1, warnings: 1},
+		"valid for future, though for less":  {active: span{1, 5}, next: span{-1, 2}, taken: true, warnings: 1},
+		"sooner future for future, rejected": {active: span{3, 9}, next: span{1, 5}, rejected: 1, warnings: 1},
+		"sooner future for future, it comes": {active: span{3, 9}, next: span{1, 5}, later: 2, taken: true, rejected: 1, warnings: 1},
 	} {
 		for kept, start := range map[string]keep{
 			"listener": keepStore, "client": keepClient, "listener of old files": aged(keepStore), "client of old files": aged(keepClient),
@@ -104,9 +104,9 @@ func TestCertificateOutOfItsTime(t *testing.T) {
 				}
 				var lines bytes.Buffer
 				now, reg := base, prometheus.NewRegistry()
-				k := start(t, issue(1, c.inForce), func() time.Time { return now }, reg, slog.New(slog.NewTextHandler(&lines, nil)))
+				k := start(t, issue(1, c.active), func() time.Time { return now }, reg, slog.New(slog.NewTextHandler(&lines, nil)))
 				if got := k.serial(); got != 1 {
-					t.Fatalf("at first certificate %d is in force", got)
+					t.Fatalf("at first certificate %d is active", got)
 				}
 				issue(2, c.next)
 				for range 3 {
@@ -116,12 +116,12 @@ func TestCertificateOutOfItsTime(t *testing.T) {
 				for range 3 {
 					k.settle()
 				}
-				want, span, applied, stale := int64(1), c.inForce, 0.0, 1.0
+				want, span, applied, stale := int64(1), c.active, 0.0, 1.0
 				if c.taken {
 					want, span, applied, stale = 2, c.next, 1, 0
 				}
 				if got := k.serial(); got != want {
-					t.Errorf("certificate %d is in force, want %d", got, want)
+					t.Errorf("certificate %d is active, want %d", got, want)
 				}
 				expiry := base.Add(time.Duration(span.until) * time.Hour).Unix()
 				if got := gathered(t, reg, "grayfed_certificate_expiration_timestamp_seconds", "name", "kept"); got != float64(expiry) {
@@ -145,7 +145,7 @@ func TestCertificateOutOfItsTime(t *testing.T) {
 }
 
 // TestRejectedCertificateIsForgotten: what is no longer there is not taken, and
-// the one in force may be put back.
+// the active one may be put back.
 func TestRejectedCertificateIsForgotten(t *testing.T) {
 	a, dir, now := newAuthority(t, "ca"), t.TempDir(), time.Now()
 	good := a.issue(1, ellipticKey(t), "x.test")

@@ -25,7 +25,7 @@ func TestDrainsAndStaysDrained(t *testing.T) {
 	if i, ok := f.instance(); !ok || !i.Draining {
 		t.Fatalf("after the drain it is %+v, %v", i, ok)
 	}
-	// Heartbeats go on, and the edge that forgets it is not told anew.
+	// Heartbeats continue, and the edge that forgets it is not notified again.
 	seen := f.await(0, "edge 0 PATCH", "edge 0 POST/heartbeat")
 
 	f.edit(func() { f.instances["u1"].InFlight = 2 })
@@ -173,11 +173,11 @@ func TestOptions(t *testing.T) {
 		opts registrar.Options
 		says string
 	}{
-		"no edge":         {registrar.Options{Log: log}, "no edge"},
-		"Log is required": {registrar.Options{Edges: []string{"http://127.0.0.1:1"}}, "no log"},
-		"no heartbeats":   {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}, Registration: api.Registration{TTL: ttl(0)}}, "ttl is 0s"},
-		"ill-formed":      {registrar.Options{Log: log, Edges: []string{"127.0.0.1:1"}}, "127.0.0.1:1"},
-		"well":            {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}}, ""},
+		"no edge":       {registrar.Options{Log: log}, "no edge"},
+		"no log":        {registrar.Options{Edges: []string{"http://127.0.0.1:1"}}, "Log is required"},
+		"no heartbeats": {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}, Registration: api.Registration{TTL: ttl(0)}}, "ttl is 0s"},
+		"ill-formed":    {registrar.Options{Log: log, Edges: []string{"127.0.0.1:1"}}, "127.0.0.1:1"},
+		"well":          {registrar.Options{Log: log, Edges: []string{"http://127.0.0.1:1"}}, ""},
 	} {
 		_, err := registrar.New(c.opts)
 		if (err != nil) != (c.says != "") || err != nil && !strings.Contains(err.Error(), c.says) {

@@ -17,7 +17,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// running is a registrar under way.
+// running is a registrar in progress.
 type running struct {
 	*registrar.Registrar
 	t    *testing.T
@@ -137,7 +137,7 @@ func TestMovesOnWhenAnEdgeDies(t *testing.T) {
 	f.edit(func() {
 		for _, call := range f.calls[1:] {
 			if strings.HasSuffix(call, "PUT") {
-				t.Errorf("it registered anew though no edge forgot it: %v", f.calls)
+				t.Errorf("it registered again though no edge forgot it: %v", f.calls)
 			}
 		}
 	})
@@ -195,7 +195,7 @@ func TestStartsBeforeItsEdges(t *testing.T) {
 	}
 }
 
-func TestRegistersAnewWhenForgotten(t *testing.T) {
+func TestRegistersAgainWhenForgotten(t *testing.T) {
 	t.Parallel()
 	f := newFederated(t, 1)
 	start(t, f.urls())
