@@ -10,7 +10,7 @@ for architecture in amd64 arm64; do
   name=grayfed-$VERSION-linux-$architecture
   mkdir -p "$out/$name/completions"
   cp "bin/linux-$architecture/grayfed" LICENSE "$out/$name/"
-  git ls-files -z '*.md' deploy ':!*.go' ':!deploy/release.sh' ':!deploy/consul/fetch.sh' | xargs -0 cp --parents -t "$out/$name"
+  git ls-files -z '*.md' '.github/*.svg' deploy ':!*.go' ':!deploy/release.sh' ':!deploy/consul/fetch.sh' | xargs -0 cp --parents -t "$out/$name"
   for shell in bash zsh fish; do
     "bin/linux-$(go env GOHOSTARCH)/grayfed" completion "$shell" >"$out/$name/completions/grayfed.$shell"
   done
@@ -19,7 +19,7 @@ for architecture in amd64 arm64; do
   rm -r "${out:?}/$name"
 
   cp "bin/image/grayfed-$architecture.tar" "$out/$name-image.tar"
-  # It notes its own hash, so it must be the same program on every machine.
+  # The SBOM tool records its own hash, so it must be the same program on every machine.
   GOFLAGS='-trimpath -buildvcs=false' go tool -modfile=.tools/go.mod cyclonedx-gomod bin -json -std -noserial -notimestamp \
     -version "$VERSION" -output "$out/$name.cdx.json" "bin/linux-$architecture/grayfed"
 done

@@ -25,7 +25,7 @@ x-edge: &edge
     timeout: 5s
     start_period: 30s
 
-# Put your own services in the place of these. README.md says how.
+# Replace these with your own services. README.md says how.
 x-instance: &instance
   <<: *grayfed
   depends_on: [edge-az1, edge-az2, edge-az3]

@@ -1,5 +1,5 @@
-# What an agent's own token may do: keep its node in the catalog, and see what
-# is registered there. An edge's entry is written with the edge's token.
+# An agent's token may keep its node in the catalog and read the services
+# there. An edge's entry is written with the edge's token.
 node_prefix "" {
   policy = "write"
 }

@@ -3,10 +3,10 @@
 datacenter = "dc1"
 data_dir   = "/var/lib/consul"
 
-# The API is for the edge on this machine alone; edges ask for nothing else.
+# Only the edge on this machine uses the API.
 client_addr = "127.0.0.1"
 
-# The servers, by address: names would need a DNS that survives.
+# The servers, by address: names would depend on DNS during an outage.
 retry_join = [
   "192.0.2.11",    # az1
   "192.0.2.12",    # az2
@@ -16,7 +16,7 @@ retry_join = [
 ]
 retry_interval = "2s"
 
-# A restarted agent is missed for a moment, not gone.
+# An agent that restarts must not leave the cluster.
 leave_on_terminate      = false
 skip_leave_on_interrupt = true
 
@@ -32,7 +32,7 @@ gossip_lan {
   retransmit_mult = 20
 }
 
-# The edges answer DNS themselves, by weight, which Consul's does not.
+# The edges answer DNS themselves, because Consul's DNS ignores weights.
 ports {
   dns = -1
 }

@@ -117,10 +117,10 @@ func (c *clients) resolve(ctx context.Context) (answer, error) {
 
 // request sends one over a new connection. It returns when that was sent, or failed to be.
 func request(address string) (sent time.Time, err error) {
-	conn, err := net.DialTimeout("tcp", address+":8081", sitetest.Patience)
+	conn, err := net.DialTimeout("tcp", address+":8081", sitetest.Timeout)
 	if err == nil {
 		defer func() { _ = conn.Close() }()
-		_ = conn.SetDeadline(time.Now().Add(sitetest.Patience))
+		_ = conn.SetDeadline(time.Now().Add(sitetest.Timeout))
 		_, err = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: shop.example.com\r\nConnection: close\r\n\r\n")
 	}
 	if sent = time.Now(); err != nil {

@@ -1,6 +1,5 @@
-# What an edge's token may do: its own service, and reading the nodes that the
-# entries of the others are on. Consul grants services by name, so all edges
-# share this one; that an edge writes its own entry alone is the edge's doing.
+# An edge's token may write the gateway service and read the other edges' nodes.
+# Consul grants access by service name, so it cannot restrict an edge to its own entry.
 service "grayfed-gateway" {
   policy = "write"
 }

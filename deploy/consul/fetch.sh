@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
 # Puts the Consul agent of the tests and the lab at .cache/consul/consul.
-# Quick and without network when it is there, or when a consul that is new
-# enough is on PATH.
+# It does nothing if that file exists or a recent enough consul is on PATH.
 #
-# It is Debian's own package, of the suite that last carried one. apt fetches
-# and checks it, from the mirror that this machine's apt uses and against
-# Debian's archive keys as this machine has them, with lists and caches of its
-# own: the machine's stay as they are, and nothing is installed.
+# The agent comes from the last Debian release that packaged it. apt downloads it from
+# this machine's mirror and verifies it with Debian's archive keys. It uses separate
+# lists and caches, and installs nothing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -14,7 +12,7 @@ suite=bullseye
 oldest=1.8.7
 target=.cache/consul
 
-# new_enough PROGRAM: it runs, and is what Debian carried or newer.
+# new_enough PROGRAM tests that it runs and is at least Debian's version.
 new_enough() {
   local version
   version=$("$1" version 2>/dev/null | sed -n 's/^Consul v\([0-9][0-9.]*\).*/\1/p') && [[ -n $version ]] &&
@@ -40,7 +38,7 @@ for file in /usr/share/keyrings/debian-archive-keyring.{pgp,gpg}; do
 done
 [[ -n $keys ]] || fail "this machine has no keys of Debian's archive"
 
-# One fetches, the others wait and find it.
+# Of concurrent runs, one downloads and the others wait.
 mkdir -p .cache
 exec 9>.cache/consul.lock
 flock 9
@@ -52,10 +50,9 @@ work=$(mktemp -d "$PWD/.cache/consul.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$work"/{lists,archives,tree}/partial
 
-# The machine's settings hold, proxies and credentials among them, but for
-# installed packages and pins, which are about the machine, not this folder,
-# and the sandbox user, who may not enter a home folder, where this may be.
-# A release such as this suite has no Valid-Until, so its age needs no excuse.
+# The machine's apt settings apply, including proxies and credentials. The exceptions are
+# installed packages, pins, and the sandbox user, who cannot enter a home folder.
+# This suite has no Valid-Until, so apt accepts its age.
 apt=(apt-get -q
   -o Dir::State::lists="$work/lists"
   -o Dir::State::status=/dev/null
@@ -68,8 +65,8 @@ apt=(apt-get -q
   -o APT::Sandbox::User=root)
 
 # apt itself reads its sources, whichever format they are in, and prints what
-# it would fetch: 'URI/dists/SUITE/main/binary-ARCH/...'. Only whole releases
-# are of use, not their updates; of a third party's nothing passes Debian's keys.
+# it would fetch: 'URI/dists/SUITE/main/binary-ARCH/...'. Update suites
+# are skipped, and third-party sources fail the check against Debian's keys.
 mapfile -t mirrors < <("${apt[@]}" --print-uris update |
   sed -n "s|^'\(.*\)dists/[a-z]*/main/binary-.*|\1|p" | awk '!seen[$0]++')
 ((${#mirrors[@]})) || fail "apt has no source that could be a Debian mirror"
@@ -99,7 +96,7 @@ mkdir "$work/whole"
 mv "$work/tree/usr/bin/consul" "$work/tree/usr/share/doc/consul/copyright" "$work/whole/"
 new_enough "$work/whole/consul" || fail "the package's consul does not run here"
 
-# Renamed as a whole, so that nobody ever finds half of it.
+# The rename is atomic, so nobody sees a partial file.
 rm -rf "$target"
 mv "$work/whole" "$target"
 echo "consul: Debian's $("$target/consul" version | head -n 1) is at $target/consul" >&2

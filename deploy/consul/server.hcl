@@ -1,4 +1,4 @@
-# The five servers, witnesses included, beside agent.hcl.
+# The five servers, witnesses included, in addition to agent.hcl.
 server           = true
 bootstrap_expect = 5
 

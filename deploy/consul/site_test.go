@@ -80,7 +80,7 @@ func (s *site) awaitInService(weight int, edges ...*edge) {
 func ask(ctx context.Context, e *edge, network, name string, kind uint16) (*wire.Msg, error) {
 	query := new(wire.Msg)
 	query.SetQuestion(name, kind)
-	client := wire.Client{Net: network, Timeout: sitetest.Patience}
+	client := wire.Client{Net: network, Timeout: sitetest.Timeout}
 	if network == "udp" {
 		client.Timeout = time.Second // and then a resolver asks the next server
 	}

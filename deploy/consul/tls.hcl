@@ -1,5 +1,5 @@
-# Agents know each other by certificates of one authority. A server's carries
-# the name server.dc1.consul, so that no other agent passes for one.
+# Agents authenticate each other with certificates from one CA. Only those of
+# servers have the name server.dc1.consul, so no other agent can pose as a server.
 ca_file   = "/etc/consul.d/tls/ca.pem"
 cert_file = "/etc/consul.d/tls/agent.pem"
 key_file  = "/etc/consul.d/tls/agent-key.pem"

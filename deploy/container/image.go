@@ -22,7 +22,7 @@ import (
 // distroless images use, and a number because Kubernetes' runAsNonRoot needs one.
 const user = 65532
 
-// release is what an image says about its program.
+// release is the metadata of an image.
 type release struct {
 	version, revision string
 	created           time.Time
@@ -123,7 +123,7 @@ func (r release) files(program []byte) ([]byte, error) {
 		{name: "var/lib/", mode: 0o755},
 		{name: "var/lib/grayfed/", mode: 0o700, owner: user},
 	} {
-		// The name's end makes it a folder.
+		// A trailing slash makes it a folder.
 		header := &tar.Header{Name: file.name, Mode: file.mode, Uid: file.owner, Gid: file.owner, Size: int64(len(file.data)), ModTime: r.created}
 		if err := archive.WriteHeader(header); err != nil {
 			return nil, err

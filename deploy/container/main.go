@@ -41,13 +41,13 @@ func main() {
 
 // write puts two forms of the image into the folder out: oci is an image layout
 // for all platforms, to be pushed to a registry; grayfed-ARCH.tar is what docker
-// load and podman load read. Each binary is one platform's.
+// load and podman load read. Pass one binary per platform.
 func write(out string, of release, binaries []string) error {
 	if out == "" || of.version == "" || len(binaries) == 0 {
 		return errors.New(usage)
 	}
 	index := filepath.Join(out, "oci")
-	if err := os.RemoveAll(index); err != nil { // it would keep what it has
+	if err := os.RemoveAll(index); err != nil { // otherwise old images would stay in it
 		return err
 	}
 	if err := os.MkdirAll(out, 0o755); err != nil {

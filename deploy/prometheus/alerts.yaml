@@ -16,8 +16,8 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "Edge {{ $labels.instance }} runs but takes no clients."
-          description: "GET /readyz at its admin address says what it lacks."
+          summary: "Edge {{ $labels.instance }} runs but is not ready."
+          description: "GET /readyz at its admin address gives the reason."
 
       - alert: GrayfedRequestsFail
         expr: |
@@ -35,7 +35,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Standby {{ $labels.instance }} serves the clients: no primary is in service."
-          description: "grayfed get failover --edge URL of the standby says what Consul, gossip and probes find of each primary. It goes out by itself when they are back."
+          description: "grayfed get failover --edge URL of the standby says what Consul, gossip and probes report for each primary. The standby leaves service automatically when they recover."
 
       - alert: GrayfedStandbyNotArmed
         expr: grayfed_failover_standby_armed == 0
@@ -60,30 +60,30 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Edge {{ $labels.instance }} went in and out of DNS {{ $value | humanize }} times in 30 minutes."
-          description: "grayfed get events lists each change with its reason. Often the edge restarts again and again, or its zone has too few healthy instances."
+          description: "grayfed get events lists each change with its reason. Often the edge restarts repeatedly, or its zone has too few healthy instances."
 
       - alert: GrayfedEdgeOverloaded
         expr: avg_over_time(grayfed_failover_overloaded[10m]) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Edge {{ $labels.instance }} has more load than it can carry."
-          description: "It has moved clients to other zones. Give it more CPU, or look in its access log for who sends so many requests."
+          summary: "Edge {{ $labels.instance }} is overloaded."
+          description: "It has moved clients to other zones. Give it more CPU, or find the source of the load in its access log."
 
       - alert: GrayfedNoConsulLeader
         expr: grayfed_consul_leader == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Edge {{ $labels.instance }} hears of no Consul leader."
-          description: "Clients are served, but a standby cannot go into service. grayfed get failover has the error. Look at the Consul agent beside the edge, then at consul operator raft list-peers."
+          summary: "Edge {{ $labels.instance }} sees no Consul leader."
+          description: "Clients are served, but a standby cannot go into service. grayfed get failover has the error. Look at the Consul agent on the edge's machine, then at consul operator raft list-peers."
 
       - alert: GrayfedGossipIncomplete
         expr: grayfed_gossip_alive_edges < on (job) group_left () max by (job) (grayfed_gossip_alive_edges)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Edge {{ $labels.instance }} sees only {{ $value }} living edges, fewer than others do."
+          summary: "Edge {{ $labels.instance }} sees only {{ $value }} live edges, fewer than others do."
           description: "grayfed get federation shows which ones it lacks. Check that the edges reach each other's gossip port, 7946 by default, by UDP and TCP."
 
       - alert: GrayfedEtcdAway
@@ -91,8 +91,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Edge {{ $labels.instance }} has had no answer of etcd for 5 minutes."
-          description: "Requests are served from what it knew. New instances are not seen by all edges. grayfed get federation has the error."
+          summary: "Edge {{ $labels.instance }} has not reached etcd for 5 minutes."
+          description: "Requests are served from its last snapshot. New instances are not seen by all edges. grayfed get federation has the error."
 
       - alert: GrayfedInstancesWithoutHeartbeats
         expr: max by (job) (grayfed_registry_stale_instances) > 0
@@ -131,7 +131,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Edge {{ $labels.instance }} cannot use a certificate or authority that it finds in its files, and keeps the previous one."
+          summary: "Edge {{ $labels.instance }} cannot use a certificate or CA file, and keeps the previous one."
           description: "The log names the file and what is wrong with it. The edge does not start again with it."
 
       - alert: GrayfedPanic

@@ -27,7 +27,7 @@ func (s *Site) instance(e *Edge) {
 			edges = append(edges, "http://"+other.Address+":9081")
 		}
 	}
-	ttl := federation.Duration(10 * time.Second) // heartbeats and etcd are this process's, which may stand still
+	ttl := federation.Duration(10 * time.Second) // long, because the test process sends the heartbeats, runs etcd and may stall
 	r, err := registrar.New(registrar.Options{
 		Key: federation.Key{Service: "shop", ID: e.Zone}, Edges: edges, Log: slog.New(slog.NewTextHandler(s.Instances, nil)),
 		Registration: api.Registration{Zone: e.Zone, Region: "east", Address: server.Listener.Addr().String(), Version: "v1", TTL: &ttl},

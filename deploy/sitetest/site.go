@@ -1,5 +1,4 @@
-// Package sitetest runs the edges of a site as processes, for tests of what is deployed
-// with them.
+// Package sitetest runs edges as processes, for the tests of deployment files.
 package sitetest
 
 import (
@@ -22,8 +21,8 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// Patience bounds every wait of these tests. It says nothing about speed.
-const Patience = 60 * time.Second
+// Timeout limits every wait in these tests. It is not a performance goal.
+const Timeout = 60 * time.Second
 
 const documents = `
 apiVersion: grayfed/v1
@@ -37,29 +36,29 @@ metadata: { name: shop }
 spec: { path: "/**", upstream: shop }
 `
 
-// Site is edges as processes, with instances of a service. Each edge has a loopback
-// address of its own, so that its ports are those of a real one.
+// Site is a set of edge processes with instances of a service. Each edge has its own
+// loopback address, so that it can use the default ports.
 type Site struct {
 	T       *testing.T
 	Dir     string
-	Network string // of all addresses: "127.a.b."; those from 10 on are free
+	Network string // the prefix "127.a.b." of all addresses; hosts from 10 up are free
 	Edges   []*Edge
-	// Instances is the log of what keeps the instances registered.
+	// Instances is the log of the instances' registrars.
 	Instances *os.File
 
 	program string
 }
 
-// Edge is one of them, running or not.
+// Edge is one edge of a site, running or not.
 type Edge struct {
 	Zone, Address, File string
-	Group               uint32 // of users that the process runs as; 0: that of the test
+	Group               uint32 // the group id of the process; 0 keeps the test's
 
 	command *exec.Cmd
 	log     *os.File
 }
 
-// Build returns the program that the edges run.
+// Build builds grayfed and returns its path.
 func Build(t *testing.T) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "grayfed")
@@ -69,7 +68,7 @@ func Build(t *testing.T) string {
 	return program
 }
 
-// New returns a site with so many edges in the zones az1, az2 and so on. None runs yet.
+// New returns a site with edges in the zones az1, az2 and so on. None runs yet.
 func New(t *testing.T, program string, edges int) *Site {
 	t.Helper()
 	s := &Site{T: t, Dir: t.TempDir(), Network: reserve(t), program: program}
@@ -79,9 +78,9 @@ func New(t *testing.T, program string, edges int) *Site {
 	return s
 }
 
-// Start starts the edges, and an instance of the service in the zone of each that serves
-// says. Each edge has its own settings in addition to those that all sites have. They must
-// put its admin API on port 9081 and its health checks on port 9181 of its address.
+// Start starts the edges, and an instance in the zone of each edge that serves selects.
+// settings returns an edge's additional settings. They must put the admin API on port 9081
+// and the health checks on port 9181 of its address.
 func (s *Site) Start(etcd string, settings func(*Edge) string, serves func(*Edge) bool) {
 	s.T.Helper()
 	s.Write("documents.yaml", documents)
@@ -103,8 +102,8 @@ func (s *Site) Start(etcd string, settings func(*Edge) string, serves func(*Edge
 	}
 }
 
-// reserve returns a network that no other test has: who has one listens at its
-// last address.
+// reserve returns a network that no other test uses. A listener on its last address is the
+// lock.
 func reserve(t *testing.T) string {
 	t.Helper()
 	for range 100 {
@@ -128,7 +127,7 @@ func (s *Site) Write(name, text string) string {
 	return path
 }
 
-// common is what the settings of all sites have.
+// common returns the settings that all sites share.
 func (s *Site) common(e *Edge, etcd string) string {
 	var peers []string
 	for _, other := range s.Edges {
@@ -245,7 +244,7 @@ func (s *Site) awaitRoute(e *Edge) {
 // Eventually waits until check returns nil.
 func (s *Site) Eventually(what string, check func() error) {
 	s.T.Helper()
-	ctx, cancel := context.WithTimeout(s.T.Context(), Patience)
+	ctx, cancel := context.WithTimeout(s.T.Context(), Timeout)
 	defer cancel()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
