@@ -86,7 +86,7 @@ groups:
           summary: "Edge {{ $labels.instance }} sees only {{ $value }} live edges, fewer than others do."
           description: "grayfed get federation shows which ones it lacks. Check that the edges reach each other's gossip port, 7946 by default, by UDP and TCP."
 
-      - alert: GrayfedEtcdAway
+      - alert: GrayfedEtcdUnreachable
         expr: grayfed_registry_stale == 1
         for: 5m
         labels: { severity: warning }

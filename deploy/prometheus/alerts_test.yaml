@@ -72,7 +72,7 @@ tests:
           - { labels: '{alertname="GrayfedEdgeOverloaded", instance="az7", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedNoConsulLeader", instance="az8", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedGossipIncomplete", instance="az9", severity="warning"}', value: 1 }
-          - { labels: '{alertname="GrayfedEtcdAway", instance="az9", severity="warning"}', value: 1 }
+          - { labels: '{alertname="GrayfedEtcdUnreachable", instance="az9", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedInstancesWithoutHeartbeats", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedConfigRejected", instance="az9", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedCertificateUnusable", instance="az9", severity="warning"}', value: 1 }
