@@ -56,7 +56,7 @@ func (e *Edge) ejectionEvents(records []federation.HealthRecord) {
 			if r.Reason != "" {
 				event.Detail += ": " + r.Reason
 			}
-			e.log.Info("instance readmitted, sending it more and more requests", "instance", r.Subject.String(), "after", lasted)
+			e.log.Info("instance readmitted, ramping up its requests", "instance", r.Subject.String(), "after", lasted)
 		default:
 			continue
 		}

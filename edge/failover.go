@@ -39,7 +39,7 @@ func (e *Edge) openFailover(ctx context.Context) (err error) {
 	if c := e.bootstrap.Consul; c != nil {
 		opts.Consul = &consul.Options{
 			Address: c.Address, TokenFile: c.TokenFile, CAFile: c.TLS.CAFile, CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile,
-			Edge: e.self.ID, Service: c.Service, CheckURL: e.checkURL(), Log: e.log, Registerer: e.metrics,
+			Service: c.Service, CheckURL: e.checkURL(), Log: e.log, Registerer: e.metrics,
 			CheckSkipVerify: true, // the admin certificate is for operators; the local agent only checks liveness
 		}
 	}

@@ -146,7 +146,7 @@ func (e *Edge) serve(ctx context.Context) error {
 	ended := make(chan error, len(listeners))
 	waiting := 0
 	if e.awaitView(ctx) {
-		e.log.Warn("edge takes requests without a view of the federation", "edge", e.self.ID, "reason", e.notReady())
+		e.log.Warn("edge accepts requests without a view of the federation", "edge", e.self.ID, "reason", e.notReady())
 	}
 	if ctx.Err() == nil {
 		for _, l := range listeners {

@@ -32,7 +32,7 @@ func (e *Edge) onMemberChange(edge federation.Edge, gone bool) {
 // onGossipedEdge handles gossip about another edge. If the last edge of a zone has died, requests
 // that wait for that zone are rerouted.
 func (e *Edge) onGossipedEdge(edge federation.Edge) {
-	if news, lasted := e.members.Observe(edge); news {
+	if changed, lasted := e.members.Observe(edge); changed {
 		e.gateway.SetZoneDead(edge.Zone, e.members.IsZoneDead(edge.Zone))
 		e.edgeEvent(edge, lasted)
 	}

@@ -13,38 +13,34 @@ type Share struct {
 	Weight int
 }
 
-// tiers are what is answered, best first; the first that anything fits is the
-// answer.
+// tiers are the conditions for being in the answer, best first. The first that any entry meets is
+// used.
 var tiers = [...]func(*EntryStatus) bool{
 	(*EntryStatus).isServing,
-	// Every primary that could serve: it waits out its hold, which nobody can afford now, or
-	// has only just answered that it is ready.
+	// Primaries that could serve: they wait for Hold to pass, or have only just become ready.
 	func(s *EntryStatus) bool {
 		could := s.State == federation.EntryWaiting || s.State == federation.EntryUnknown && s.Probe == Alive
 		return s.Role == Primary && could && !s.isUnreachable()
 	},
-	// Every primary that still answers: one that leaves serves until it has gone.
+	// Primaries that answer probes. One that is leaving serves until it has stopped.
 	func(s *EntryStatus) bool { return s.Role == Primary && s.Probe == Alive },
-	// Every primary that shows a sign of life: it may be beyond a partition that clients
-	// do not see.
+	// Primaries that Consul or gossip sees. Clients may not be affected by the partition.
 	func(s *EntryStatus) bool {
 		return s.Role == Primary && s.State != federation.EntryLeaving && (s.Consul == Alive || s.Gossip == Alive)
 	},
-	// Every primary that did not say that it leaves: this edge may be the one that is cut off.
+	// Primaries that are not leaving. This edge may be the one that is cut off.
 	func(s *EntryStatus) bool { return s.Role == Primary && s.State != federation.EntryLeaving },
 	func(s *EntryStatus) bool { return s.Role == Primary },
 	func(*EntryStatus) bool { return true },
 }
 
-// IsLastResort reports whether no edge was found that is in service and answers this edge's probes:
-// clients should ask again for what [Answer] says then, rather than keep it, as the standby may
-// be about to go in.
+// IsLastResort reports whether no edge is in service and answers probes. Clients should then not
+// cache the result of [Answer], because the standby may be about to take over.
 func IsLastResort(entries []EntryStatus) bool {
 	return !slices.ContainsFunc(entries, func(s EntryStatus) bool { return s.isServing() && s.Probe == Alive })
 }
 
-// Answer folds what is known into what DNS answers, by edge id. It is never
-// empty when there are entries.
+// Answer returns what DNS answers, sorted by edge. It is empty only if entries is.
 func Answer(entries []EntryStatus) []Share {
 	for _, fits := range tiers {
 		var shares []Share

@@ -1,7 +1,6 @@
-// Package failover decides, from what an edge knows, whether clients are sent
-// to it by DNS and with which weight, and what DNS answers. It is pure: no
-// clock, no network, no randomness. Each edge decides about its own entry
-// alone, so that an edge that is cut off cannot demote the others.
+// Package failover decides whether an edge's DNS entry is in service, with which weight, and what
+// DNS answers. It is pure: it uses no clock, network or randomness. Each edge decides only about
+// its own entry, so an edge that is cut off cannot take the others out of service.
 package failover
 
 import (
@@ -13,14 +12,13 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// MaxWeight is the highest weight of an entry; the lowest is 1, as Consul
-// refuses a passing weight below it: "out" is a failing check instead.
+// MaxWeight is the highest weight of an entry. The lowest is 1, because Consul rejects 0.
 const MaxWeight = 1000
 
 // ClampWeight returns the nearest weight from 1 to MaxWeight.
 func ClampWeight(weight int) int { return min(max(weight, 1), MaxWeight) }
 
-// Role is what a zone is for.
+// Role says when a zone gets clients.
 type Role uint8
 
 // The roles.
@@ -34,7 +32,7 @@ const (
 
 var roleNames = [...]string{"unknown", "primary", "standby"}
 
-// String is the name used by configuration, Consul and the API.
+// String returns the name used by configuration, Consul and the API.
 func (r Role) String() string {
 	if int(r) >= len(roleNames) {
 		return roleNames[RoleUnknown]
@@ -58,15 +56,14 @@ type Entry struct {
 	Role       Role
 	Addresses  []netip.Addr // where clients reach its data listener, 1 to 8, IPv4 and IPv6
 	Port       uint16       // of its data listener
-	Weight     int          // its share now, 1 to MaxWeight
-	Full       int          // its share when all is well; 0: not known
+	Weight     int          // current, 1 to MaxWeight
+	Full       int          // the configured weight; 0 if unknown
 }
 
-// Verdict is what one means of knowing says of an edge.
+// Verdict is what one witness (Consul, gossip or probes) reports about an edge.
 type Verdict uint8
 
-// The verdicts. Unknown is neither: the means itself is not to be had, or has
-// not looked yet.
+// The verdicts. VerdictUnknown means that the witness is unavailable or has not checked yet.
 const (
 	VerdictUnknown Verdict = iota
 	Alive
@@ -75,7 +72,7 @@ const (
 
 var verdictNames = [...]string{"unknown", "alive", "dead"}
 
-// String is the name used by the API.
+// String returns the name used by the API.
 func (v Verdict) String() string {
 	if int(v) >= len(verdictNames) {
 		return verdictNames[VerdictUnknown]
@@ -83,32 +80,26 @@ func (v Verdict) String() string {
 	return verdictNames[v]
 }
 
-// EntryStatus is an entry with what this edge knows of it: what the edge says of itself, and
-// whether it lives, by three witnesses.
+// EntryStatus is an entry with the state that its edge reports and the verdicts of the witnesses.
 type EntryStatus struct {
 	Entry
-	// State is what the edge said of the entry last, by gossip, in Consul or to a probe.
+	// State is what the edge last reported by gossip, in Consul or to a probe.
 	State federation.EntryState
 	// Maintenance says that operators took the edge out of service in Consul.
 	Maintenance bool
-	// Consul is Alive when a Consul leader has an entry of the edge, and neither its node nor a
-	// check as critical. It is Dead otherwise, also while the edge cannot keep its entry up to
-	// date, and Unknown when no leader answered recently.
+	// Consul is Alive if a leader has the edge's entry and neither its node nor a check is
+	// critical. Otherwise it is Dead, also while the edge cannot update its entry. Without a leader
+	// it is unknown.
 	Consul Verdict
-	// Flapping says that recently a Consul leader considered the edge dead and took
-	// it back, while this edge could reach it by neither means of its own: in
-	// Serf, a node that misses the other spreads its death, until that one has
-	// heard of it and said otherwise, again and again.
+	// Flapping is set if Consul recently changed from Dead to Alive while neither gossip nor probes
+	// reached the edge. In Serf, a node that cannot reach another declares it dead again and again,
+	// and each time the other refutes it.
 	Flapping bool
-	// Gossip is what the edges hold of each other. It is Alive also of an edge
-	// whose packets still get here, while none gets there. It is Dead also of an edge
-	// that has not been heard since this one started, once gossip has run for
-	// longer than it takes to find one: else a standby that starts after the
-	// primaries died would wait for ever.
+	// Gossip is also Alive if the edge's packets arrive in this direction only. It is also Dead if
+	// gossip has had enough time to find the edge and has never seen it.
 	Gossip Verdict
-	// Probe is what this edge's own probes of that edge's data listener say, one
-	// at each heartbeat: Alive after an answer, Dead after Options.ConsecutiveChecks in a
-	// row without.
+	// Probe is Alive after the edge's data listener answered a probe, and Dead after
+	// Options.ConsecutiveChecks failed ones.
 	Probe Verdict
 }
 
@@ -117,9 +108,8 @@ func Own(e Entry, state federation.EntryState) EntryStatus {
 	return EntryStatus{Entry: e, State: state, Gossip: Alive, Probe: Alive}
 }
 
-// isUnreachable reports whether nobody gets to the edge: neither gossip nor this edge's probes
-// find it alive, and two of the three witnesses find it dead. Consul alone never is enough:
-// an agent that is slow, or gone, says nothing of the edge beside it.
+// isUnreachable reports whether neither gossip nor probes reach the edge and two witnesses consider
+// it dead. Consul alone is never enough, because its agent may fail while the edge works.
 func (s *EntryStatus) isUnreachable() bool {
 	dead := 0
 	for _, v := range [...]Verdict{s.Consul, s.Gossip, s.Probe} {
@@ -142,19 +132,18 @@ func (s *EntryStatus) isServing() bool {
 	}
 }
 
-// isLost reports whether nobody is to be served there: the edge or operators have said so, or
-// every witness finds it dead.
+// isLost reports whether the edge is leaving, in maintenance, or dead to all three witnesses.
 func (s *EntryStatus) isLost() bool {
 	return s.State == federation.EntryLeaving || s.Maintenance || s.Consul == Dead && s.Gossip == Dead && s.Probe == Dead
 }
 
-// weight is the entry's, within its range whatever a remote edge wrote.
-func (s *EntryStatus) weight() int { return min(max(1, s.Weight), MaxWeight) }
+// weight returns the current weight, clamped because it comes from another edge.
+func (s *EntryStatus) weight() int { return ClampWeight(s.Weight) }
 
-// full is the weight that the entry has when all is well.
-func (s *EntryStatus) full() int { return min(max(s.Weight, s.Full, 1), MaxWeight) }
+// full returns the configured weight, clamped in the same way.
+func (s *EntryStatus) full() int { return ClampWeight(max(s.Weight, s.Full)) }
 
-// hostPort is where clients reach the edge.
+// hostPort returns where clients reach the edge.
 func (e *Entry) hostPort() string {
 	if len(e.Addresses) == 0 {
 		return ""

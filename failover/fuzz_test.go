@@ -46,14 +46,11 @@ func FuzzNext(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c := choices(data)
-		o := failover.Options{Zone: "az0", Role: failover.Primary, Hold: 2 * time.Second, StepInterval: time.Second, Weight: 1 + c.pick(256)*3, ConsecutiveChecks: 1 + c.pick(5)}
+		o := failover.Options{Role: failover.Primary, Hold: 2 * time.Second, StepInterval: time.Second, Weight: 1 + c.pick(256)*3, ConsecutiveChecks: 1 + c.pick(5)}
 		if c.pick(2) == 1 {
 			o.Role = failover.Standby
 		}
-		o = o.WithDefaults()
-		if err := o.Validate(); err != nil {
-			t.Fatal(err)
-		}
+		o = withDefaults(o)
 		var (
 			s       failover.State
 			in      bool

@@ -6,17 +6,16 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Observation is what an edge knows at one heartbeat.
+// Observation is what an edge knows at one check.
 type Observation struct {
-	// At is when, by a clock that is not set meanwhile: Go's monotonic
-	// reading, not a wall clock's. A leap is read as a freeze (see [Next]).
+	// At must have Go's monotonic reading. A jump would look like a freeze, see [Next].
 	At time.Time
-	// Ready says that this edge serves on a full view and does not drain.
+	// Ready is set if this edge has a complete view of the federation.
 	Ready bool
-	// Draining says that it is about to end.
+	// Draining is set if it is stopping.
 	Draining bool
-	// Capacity is that of this edge's own zone, and Healthy what of it is usable now.
-	// Both 0: there never was any.
+	// Capacity is the zone's full capacity, and Healthy its usable part. Both are 0 if it never had
+	// any.
 	Capacity, Healthy int64
 	// Maintenance says that operators took this edge out of service in Consul.
 	Maintenance bool
@@ -24,111 +23,94 @@ type Observation struct {
 	Overloaded bool
 	// Leader says that a Consul leader answered recently.
 	Leader bool
-	// Others are all other edges' entries as last known, those included that
-	// are gone from Consul.
+	// Others are the last known entries of all other edges, even if Consul no longer has them.
 	Others []EntryStatus
 }
 
-// Decision is what this edge's entry is to be.
+// Decision is the desired state of this edge's entry.
 type Decision struct {
 	InService bool                  // clients are sent to it
 	State     federation.EntryState // the same, with more detail for the other edges
-	Weight    int                   // 1 to MaxWeight; while it is out, what it comes in with
-	Reason    string                // constant text, for people
-	// NotArmed says why a standby that is out could not go in if all primaries died
-	// now. It is empty when it could, and for a primary.
+	Weight    int                   // 1 to MaxWeight; while out of service, the weight it will start with
+	Reason    string                // constant text for operators
+	// NotArmed says why a standby could not take over if all primaries died now. It is empty if the
+	// standby could or has, and for a primary.
 	NotArmed string
 }
 
 // The reasons.
 const (
 	reasonServing     = "serving"
-	reasonClimbing    = "climbing back"
+	reasonRampingUp   = "ramping up"
 	reasonReduced     = "serving with less capacity"
 	reasonOverload    = "overloaded: clients are moved to other zones in steps"
 	reasonRelieved    = "was overloaded: clients come back in steps"
 	reasonNotReady    = "not ready, or draining"
 	reasonEmpty       = "no instance of the zone is usable"
 	reasonMaintenance = "taken out of service by Consul's maintenance mode"
-	reasonHeld        = "held out before it comes back"
+	reasonHeld        = "waiting for failover.hold to pass"
 	reasonStanding    = "standing by"
 	reasonStandIn     = "standing in for the primaries"
 	reasonNoLeader    = "no Consul leader answers"
 	reasonNoPrimary   = "no primary is known"
 )
 
-// overprovisioning is how far capacity may fall before the weight does, as the
-// ladder has it within a zone. (Envoy: overprovisioning_factor.)
+// overprovisioning is how far capacity may fall before the weight does. The ladder uses the same
+// factor. (Envoy: overprovisioning_factor.)
 const overprovisioning = 1.4
 
-// wavering is how long a standby must find all primaries lost, instead of a heartbeat, while
-// Consul's word on one of them wavers: longer than what takes a false death back needs to go
-// round. The heartbeat before the first observation counts.
-const wavering = 3 * time.Second
+// flappingAgreement is how long all primaries must be lost while one of them is flapping, including
+// the interval before the first check. It is longer than Serf needs to refute a false death.
+const flappingAgreement = 3 * time.Second
 
-// State is what an edge remembers of the observations before. The zero value
-// is that of an edge that just started.
+// State is what an edge remembers between checks. The zero value is a newly started edge.
 type State struct {
-	at     time.Time     // of the last observation; zero: none yet
-	passed time.Duration // from the one before to that
-	in     bool          // the entry is in
-	age    time.Duration // since a primary started, went out or in; since a standby went in
-	row    int           // observations in a row that speak for a change
-	weight int           // as decided last
-	steady time.Duration // since weight changed
-	load   overload
+	at        time.Time     // of the last observation; zero: none yet
+	elapsed   time.Duration // between the last two observations
+	inService bool
+	age       time.Duration // since a primary's start or last transition; since a standby took over
+	streak    int           // consecutive observations that call for a transition
+	weight    int           // as decided last
+	steady    time.Duration // since weight changed
+	load      overload
 	// lost is how long a standby has found all primaries lost, and unserved how long none of
 	// them was in service.
 	lost, unserved time.Duration
 }
 
-// Next folds one observation, the first or one heartbeat after the last, into
-// the state and decides. A standby that is out may observe more often. Options
-// have their defaults and are valid. Same arguments, same result.
+// Next returns the state and the decision after one more observation. Call it once per
+// CheckInterval; a standby that is out of service may call it more often. o must be valid.
 //
-// A primary is in while it is ready and its zone has usable capacity, with its
-// full weight times 1.4 times the usable part of the capacity, at most its full
-// weight. It goes out at once when it is not ready, and when its zone had
-// capacity and has had none for Hold. Once out it stays out for Hold, then climbs
-// by Steps. An edge that starts does the same, since its entry may have been in a
-// moment ago: one that dies every few seconds gets no clients, and where all start
-// at once, [Answer] has them all the same. While it is in, its weight changes once
-// every StepInterval at most, and falls to half at most; changes of less than a tenth
-// of the full weight wait, but for those to the weight of a step or the full one.
+// A primary is in service while it is ready and its zone has usable capacity. Its weight is the
+// full weight times 1.4 times the usable fraction, at most the full weight. It goes out of service
+// at once if it is not ready, and after Hold if its zone has lost all capacity. It then waits for
+// Hold and ramps up by Steps. A starting edge does the same, so that an edge in a crash loop gets
+// no clients. If all edges start at once, [Answer] names them anyway. In service, the weight
+// changes at most once per StepInterval and falls by at most half. Changes of less than a tenth of
+// the full weight are skipped, unless they reach a step or the full weight.
 //
-// An edge that is overloaded for twice ConsecutiveChecks heartbeats lowers its weight to two
-// thirds, once every StepInterval while that lasts, but never below a
-// tenth of the full weight. Then the weight rises slowly: see overload.
+// An edge that is overloaded for twice ConsecutiveChecks lowers its weight to two thirds, once per
+// StepInterval, but never below a tenth of the full weight. It then rises slowly: see overload.
 //
-// A standby goes in when every known primary is lost: the primary has said that it
-// leaves, operators took it out, or a Consul leader, gossip and the standby's own
-// probes all find it dead. All observations of about one heartbeat must say so. The
-// heartbeats that failed are not counted again here, as a probe's verdict stands for
-// ConsecutiveChecks of them. The wait is for witnesses that take back what they said a moment
-// ago. Consul does so most, as its Serf spreads a false death faster than the denial:
-// if it did so recently, the witnesses must agree for 3 s. Whatever is unknown keeps
-// the standby out. It also goes in when no primary has been in service for more than
-// twice Hold: they crash again and again, or do not get ready.
+// A standby takes over when every known primary is lost: it is leaving, in maintenance, or dead to
+// a Consul leader, gossip and the standby's probes. An unknown verdict prevents that. The witnesses
+// must agree for about one CheckInterval, in case one of them retracts; the probe's verdict already
+// stands for ConsecutiveChecks. If Consul is flapping, they must agree for 3 s. A standby also
+// takes over when no primary has been in service for more than twice Hold, because they keep
+// crashing or do not get ready.
 //
-// A standby goes out when Hold has passed since it went in, and the primaries that
-// serve have together had the full weight of one of them for ConsecutiveChecks consecutive
-// observations. It goes in once every Hold at most; it is not held out longer, as then
-// nobody else is there. Without a Consul leader it stays what it is.
+// A standby goes out of service after at least Hold, when the serving primaries together have had
+// the full weight of one of them for ConsecutiveChecks. It takes over at most once per Hold.
+// Without a Consul leader it does not change.
 //
-// An edge that did not observe for twice ConsecutiveChecks heartbeats was frozen: others
-// considered it dead, and what it remembers is old. It starts again. A primary that is
-// overloaded was only slow.
+// An edge that missed twice ConsecutiveChecks was frozen and considered dead, so it starts from the
+// zero State. An overloaded primary is exempt, because it was only slow.
 //
-// The limit of this: while every primary that still serves clients is cut off
-// from the standby and from Consul's quorum at once, directly and through
-// others, the standby goes in beside it, after the same time as if it had died.
-// Nothing that a program on this side of the cut can know tells the one from the
-// other. Lost packets for so long are enough, and so is a cut of the way from the
-// primary to the standby, where the quorum has no round trip to it. And a false
-// death in Serf whose denial was lost on its way stands until two agents tell
-// each other all that they hold, for 30 s at most: deploy/consul has Serf say
-// each thing so often that this is rare. Who gets the standby's answer is served
-// by it.
+// Limits: if every serving primary is cut off from both the standby and Consul's quorum, the
+// standby cannot tell that from their death and serves in addition to them. Sustained packet loss
+// or a one-way cut is enough. Also, if the refutation of a false death is lost, Serf keeps the
+// death until its next full sync, for up to 30 s. The retransmissions in deploy/consul make that
+// rare.
 func Next(o *Options, s State, obs *Observation) (State, Decision) {
 	s = s.advance(o, obs)
 	s.load.observe(o, obs.Overloaded, s.percent(o))
@@ -157,35 +139,35 @@ func Next(o *Options, s State, obs *Observation) (State, Decision) {
 	return s, d
 }
 
-// advance lets the time since the last observation pass.
+// advance adds the time since the last observation.
 func (s State) advance(o *Options, obs *Observation) State {
 	elapsed := obs.At.Sub(s.at)
-	frozen := elapsed > o.lost() && (o.Role == Standby || !obs.Overloaded)
+	frozen := elapsed > o.deadAfter() && (o.Role == Standby || !obs.Overloaded)
 	if s.at.IsZero() || frozen {
 		s = State{at: obs.At}
 		if o.Role == Standby {
-			s.age = o.Hold // it did not go in of late that it knows of
+			s.age = o.Hold // it may take over at once
 		}
 		return s
 	}
 	elapsed = max(elapsed, 0)
-	s.at, s.passed = obs.At, elapsed
+	s.at, s.elapsed = obs.At, elapsed
 	s.age += elapsed
 	s.steady += elapsed
 	s.load.since += elapsed
-	s.load.lasts += elapsed
+	s.load.duration += elapsed
 	return s
 }
 
-// lost is how long an edge may be silent before others consider it dead.
-func (o *Options) lost() time.Duration {
+// deadAfter is how long an edge may be silent before others consider it dead.
+func (o *Options) deadAfter() time.Duration {
 	return 2 * time.Duration(o.ConsecutiveChecks) * o.CheckInterval
 }
 
-func count(row *int, again bool) {
-	if again {
-		*row++
+func countStreak(streak *int, continues bool) {
+	if continues {
+		*streak++
 	} else {
-		*row = 0
+		*streak = 0
 	}
 }

@@ -29,8 +29,8 @@ type scene struct {
 }
 
 func newScene(role failover.Role) *scene {
-	s := &scene{opts: failover.Options{Zone: "az3", Role: role}, others: make(map[string]*failover.EntryStatus)}
-	s.opts = s.opts.WithDefaults()
+	s := &scene{opts: failover.Options{Role: role}, others: make(map[string]*failover.EntryStatus)}
+	s.opts = withDefaults(s.opts)
 	s.obs = failover.Observation{At: epoch, Ready: true, Capacity: 100, Healthy: 100, Leader: true}
 	return s
 }
@@ -251,9 +251,9 @@ func TestReasons(t *testing.T) {
 		script string
 		want   string
 	}{
-		{failover.Primary, "1 : out 5", "held out before it comes back"},
+		{failover.Primary, "1 : out 5", "waiting for failover.hold to pass"},
 		{failover.Primary, "1 ready=0 : out 5", "not ready, or draining"},
-		{failover.Primary, "20 : out 5\n 1 : in 5", "climbing back"},
+		{failover.Primary, "20 : out 5\n 1 : in 5", "ramping up"},
 		{failover.Primary, "20 : out 5\n 10 : in 5\n 10 : in 13\n 10 : in 25\n 1 : in 50", "serving"},
 		{failover.Primary, "20 healthy=50 : out 5\n 10 : in 5\n 10 : in 13\n 10 : in 25\n 1 : in 35", "serving with less capacity"},
 		{failover.Primary, "3 healthy=0 : out 1", "no instance of the zone is usable"},

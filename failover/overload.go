@@ -12,38 +12,38 @@ const (
 	overloadRise = 5
 	// overloadRiseSteps is how many times StepInterval pass between two rises.
 	overloadRiseSteps = 3
-	// overloadPause is the number of rises for which the weight stays below the one that was
-	// too much.
+	// overloadPause is the number of rises for which the weight stays below the one that overloaded
+	// the edge.
 	overloadPause = 8
 )
 
-// overload finds the part of its full weight that an edge can carry. Edges that are all
-// overloaded lower their weights alike, so that their shares of the answers stay as they
-// are. The zero value is that of an edge that has not been overloaded.
+// overload finds the fraction of its full weight that an edge can carry. If all edges are
+// overloaded, they lower their weights equally and keep their shares. The zero value is ready to
+// use.
 type overload struct {
-	row   int           // consecutive observations in which the edge was overloaded
-	lasts time.Duration // from the first of them to the last
-	limit int           // percentage of the full weight that was too much last; 0: none
-	since time.Duration // since the weight was lowered from there
+	streak   int           // consecutive observations in which the edge was overloaded
+	duration time.Duration // from the first of them to the last
+	limit    int           // percentage of the full weight at the last overload, or 0
+	since    time.Duration // since the weight was lowered from there
 }
 
-// observe takes the percentage of the full weight that the entry has, 0 while it is out of
-// service.
+// observe records one check. percent is the result of State.percent.
 func (l *overload) observe(o *Options, overloaded bool, percent int) {
-	if count(&l.row, overloaded); l.row <= 1 {
-		l.lasts = 0
+	if countStreak(&l.streak, overloaded); l.streak <= 1 {
+		l.duration = 0
 	}
-	if percent > 0 && l.isNow(o) && (l.limit == 0 || l.since >= o.StepInterval) {
+	if percent > 0 && l.isSustained(o) && (l.limit == 0 || l.since >= o.StepInterval) {
 		l.limit, l.since = percent, 0
 	}
 }
 
-// isNow reports whether the edge has been overloaded for longer than a machine that stood
-// still for a moment needs to catch up.
-func (l *overload) isNow(o *Options) bool { return l.row >= o.ConsecutiveChecks && l.lasts >= o.lost() }
+// isSustained reports whether the overload has lasted longer than catching up after a brief stall.
+func (l *overload) isSustained(o *Options) bool {
+	return l.streak >= o.ConsecutiveChecks && l.duration >= o.deadAfter()
+}
 
-// part is the part of the full weight that the edge can carry, as far as is known.
-func (l *overload) part(o *Options) float64 {
+// fraction returns the fraction of its full weight that the edge is known to carry.
+func (l *overload) fraction(o *Options) float64 {
 	if l.limit == 0 {
 		return 1
 	}

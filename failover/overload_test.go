@@ -1,7 +1,6 @@
 package failover_test
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -28,8 +27,8 @@ type loadedZones struct {
 // newLoadedZones returns zones in service, each with a load of 1.
 func newLoadedZones(move time.Duration, carries ...float64) *loadedZones {
 	w := &loadedZones{at: epoch, move: move}
-	for n := range carries {
-		opts := failover.Options{Zone: fmt.Sprintf("az%d", n+1), Role: failover.Primary}.WithDefaults()
+	for range carries {
+		opts := withDefaults(failover.Options{Role: failover.Primary})
 		w.zones = append(w.zones, &loadedZone{opts: opts, carries: 2, load: 1})
 	}
 	w.run(time.Minute, float64(len(carries)), func() {})
@@ -115,7 +114,7 @@ func TestAllZonesOverloaded(t *testing.T) {
 	w.run(30*time.Minute, 3, func() {
 		for _, z := range w.zones {
 			if !z.decision.InService || z.load < 0.5 || z.load > 1.6 {
-				t.Fatalf("after %s zone %s has a load of %.2f: %+v", w.at.Sub(epoch), z.opts.Zone, z.load, z.decision)
+				t.Fatalf("after %s a zone has a load of %.2f: %+v", w.at.Sub(epoch), z.load, z.decision)
 			}
 		}
 	})

@@ -26,11 +26,11 @@ func sound() program {
 }
 
 func (p *program) options(id int) failover.Options {
-	o := failover.Options{Zone: names[id], Role: failover.Primary}
+	o := failover.Options{Role: failover.Primary}
 	if id == az3 {
 		o.Role = failover.Standby
 	}
-	o = o.WithDefaults()
+	o = withDefaults(o)
 	if p.adjust != nil {
 		p.adjust(&o)
 	}

@@ -10,27 +10,27 @@ import (
 func (s State) standby(o *Options, obs *Observation) (State, Decision) {
 	switch {
 	case !obs.Ready:
-		s.in, s.row, s.lost, s.unserved = false, 0, 0, 0
-	case s.in:
-		count(&s.row, obs.Leader && areBack(obs.Others))
-		if s.row >= o.ConsecutiveChecks && s.age >= o.Hold {
-			s.in, s.row = false, 0
+		s.inService, s.streak, s.lost, s.unserved = false, 0, 0, 0
+	case s.inService:
+		countStreak(&s.streak, obs.Leader && primariesRecovered(obs.Others))
+		if s.streak >= o.ConsecutiveChecks && s.age >= o.Hold {
+			s.inService, s.streak = false, 0
 		}
 	default:
-		if count(&s.row, obs.Leader && allPrimaries(obs.Others, (*EntryStatus).isLost)); s.row > 1 {
-			s.lost += s.passed
+		if countStreak(&s.streak, obs.Leader && allPrimaries(obs.Others, (*EntryStatus).isLost)); s.streak > 1 {
+			s.lost += s.elapsed
 		} else {
 			s.lost = 0
 		}
 		s.unserved = s.unservedFor(obs)
-		gone := s.row > 1 && s.lost >= o.agreement(obs.Others)
-		if (gone || s.unserved > 2*o.Hold+o.lost()) && s.age >= o.Hold {
-			s.in, s.row, s.age, s.lost, s.unserved = true, 0, 0, 0, 0
+		gone := s.streak > 1 && s.lost >= o.agreement(obs.Others)
+		if (gone || s.unserved > 2*o.Hold+o.deadAfter()) && s.age >= o.Hold {
+			s.inService, s.streak, s.age, s.lost, s.unserved = true, 0, 0, 0, 0
 		}
 	}
 	s.weigh(o, usable(obs), 1)
-	d := Decision{InService: s.in, Weight: s.weight, Reason: reasonStandIn}
-	if !s.in {
+	d := Decision{InService: s.inService, Weight: s.weight, Reason: reasonStandIn}
+	if !s.inService {
 		d.Reason, d.NotArmed = reasonStanding, notArmed(obs)
 	}
 	if !obs.Ready {
@@ -39,13 +39,11 @@ func (s State) standby(o *Options, obs *Observation) (State, Decision) {
 	return s, d
 }
 
-// PrimariesLost reports whether a standby that is out found all primaries lost when it observed
-// last: it goes in if it still does a moment later.
-func (s *State) PrimariesLost() bool { return !s.in && s.row > 0 }
+// PrimariesLost reports whether a waiting standby found all primaries lost at its last check.
+func (s *State) PrimariesLost() bool { return !s.inService && s.streak > 0 }
 
-// unservedFor returns how long no primary has been in service. Time in which a primary has said
-// nothing yet, as it has just started, is left out. A standby whose zone has no usable instance
-// could do no better than the primaries.
+// unservedFor returns how long no primary has been in service, without the time in which a
+// primary's state was unknown. It returns 0 if the standby's own zone has no usable instance.
 func (s *State) unservedFor(obs *Observation) time.Duration {
 	serves := func(s EntryStatus) bool {
 		return s.Role == Primary && !s.isLost() && (s.State == federation.EntryInService || s.isServing())
@@ -57,14 +55,13 @@ func (s *State) unservedFor(obs *Observation) time.Duration {
 	case !obs.Leader, obs.Capacity > 0 && obs.Healthy <= 0, slices.ContainsFunc(obs.Others, serves):
 		return 0
 	case allPrimaries(obs.Others, isOut):
-		return s.unserved + s.passed
+		return s.unserved + s.elapsed
 	default:
 		return s.unserved
 	}
 }
 
-// notArmed returns why a standby stays out whatever becomes of the primaries, "" when
-// nothing keeps it.
+// notArmed returns why a standby could not take over, or "".
 func notArmed(obs *Observation) string {
 	switch {
 	case !obs.Ready:
@@ -78,12 +75,12 @@ func notArmed(obs *Observation) string {
 	}
 }
 
-// allPrimaries reports whether there are primaries, and so it is with all of them.
-func allPrimaries(others []EntryStatus, so func(*EntryStatus) bool) bool {
+// allPrimaries reports whether there are primaries and all of them meet a condition.
+func allPrimaries(others []EntryStatus, is func(*EntryStatus) bool) bool {
 	known := false
 	for i := range others {
 		if s := &others[i]; s.Role == Primary {
-			if !so(s) {
+			if !is(s) {
 				return false
 			}
 			known = true
@@ -92,19 +89,17 @@ func allPrimaries(others []EntryStatus, so func(*EntryStatus) bool) bool {
 	return known
 }
 
-// agreement is how long all primaries must have been found lost.
+// agreement returns how long all primaries must have been lost before a standby takes over.
 func (o *Options) agreement(others []EntryStatus) time.Duration {
-	for i := range others {
-		if s := &others[i]; s.Role == Primary && s.Flapping {
-			return wavering - o.CheckInterval
-		}
+	if slices.ContainsFunc(others, func(s EntryStatus) bool { return s.Role == Primary && s.Flapping }) {
+		return flappingAgreement - o.CheckInterval
 	}
-	return o.CheckInterval * 3 / 4 // heartbeats come a little early or late
+	return o.CheckInterval * 3 / 4 // checks come a little early or late
 }
 
-// areBack reports whether the primaries that serve can do without this standby: together
-// they have what one of them has when all is well. Each is measured by its own full weight.
-func areBack(others []EntryStatus) bool {
+// primariesRecovered reports whether the serving primaries add up to one full primary, each
+// measured against its own full weight.
+func primariesRecovered(others []EntryStatus) bool {
 	const whole = MaxWeight // in thousandths
 	sum := 0
 	for i := range others {

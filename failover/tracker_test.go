@@ -29,7 +29,7 @@ type sight struct {
 
 // newSight has e2 in service, and all witnesses say so.
 func newSight() *sight {
-	s := &sight{opts: failover.Options{Zone: "az1", Role: failover.Primary}.WithDefaults(), now: epoch, leader: true, probe: failover.ProbeReady}
+	s := &sight{opts: withDefaults(failover.Options{Role: failover.Primary}), now: epoch, leader: true, probe: failover.ProbeReady}
 	s.tracker = failover.NewTracker(failover.TrackerOptions{
 		Self: "e1", Options: &s.opts, JoinWithin: meetWithin, IsRejected: func(string) bool { return false },
 	})

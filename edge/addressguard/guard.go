@@ -20,6 +20,7 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/members"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const (
@@ -108,14 +109,12 @@ func (g *Guard) Refresh(ctx context.Context) error {
 // Run calls Refresh periodically until ctx ends.
 func (g *Guard) Run(ctx context.Context) error {
 	for {
-		wait := refreshInterval
+		delay := refreshInterval
 		if g.Refresh(ctx) != nil { // the registry logs outages of etcd
-			wait = retryInterval
+			delay = retryInterval
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, delay) {
 			return nil
-		case <-time.After(wait):
 		}
 	}
 }

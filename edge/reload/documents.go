@@ -21,6 +21,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // Options configure a [Reloader]. All are required.
@@ -144,14 +145,10 @@ func (r *Reloader) SaveLastGood() (err error) {
 
 // RetrySaving calls SaveLastGood every 10 s until ctx ends, in case the disk was full.
 func (r *Reloader) RetrySaving(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(10 * time.Second):
-			_ = r.SaveLastGood() // apply logged the first failure
-		}
+	for wait.Sleep(ctx, 10*time.Second) {
+		_ = r.SaveLastGood() // apply logged the first failure
 	}
+	return nil
 }
 
 func (r *Reloader) activate(docs *config.Documents, applied time.Time) error {
@@ -172,7 +169,7 @@ func (r *Reloader) activate(docs *config.Documents, applied time.Time) error {
 func (r *Reloader) logWarnings(warnings, alreadyLogged []config.Problem) {
 	for _, warning := range warnings {
 		if !slices.Contains(alreadyLogged, warning) {
-			r.opts.Log.Warn("configuration is legal but probably not meant", "problem", warning.String())
+			r.opts.Log.Warn("configuration is valid, but probably a mistake", "problem", warning.String())
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestTokenAndTLS(t *testing.T) {
 	cluster := consultest.Start(t, 1, consultest.Options{ACL: true, TLS: true})
 	files := cluster.Files
 	base := Options{
-		Address: cluster.Address(0), Edge: "a", Entry: entryOf("a", failover.Primary),
+		Address: cluster.Address(0), Entry: entryOf("a", failover.Primary),
 		TokenFile: tokenFile(t, cluster.Token("edge", policy(t, "edge-policy.hcl"))),
 		CAFile:    files.CA, CertFile: files.ClientCert, KeyFile: files.ClientKey,
 	}
@@ -40,7 +40,7 @@ func TestTokenAndTLS(t *testing.T) {
 		"no certificate": {func(o *Options) { o.CertFile, o.KeyFile = "", "" }, "certificate"},
 	} {
 		o := base
-		o.Edge, o.Entry.Edge = "b", "b"
+		o.Entry.Edge = "b"
 		c.edit(&o)
 		b := start(t, o)
 		until(t, name+": it is told", func() bool { return strings.Contains(b.Status().Error, c.want) })
@@ -95,7 +95,7 @@ func TestEnvironmentDoesNotCount(t *testing.T) {
 				}
 				http.Error(w, "no", http.StatusInternalServerError)
 			})
-			o := Options{Address: address, Edge: "a", Entry: entryOf("a", failover.Primary)}
+			o := Options{Address: address, Entry: entryOf("a", failover.Primary)}
 			if token != "" {
 				o.TokenFile = tokenFile(t, token+"\r\nand no more\n")
 			}
@@ -152,14 +152,14 @@ func TestHostileAgent(t *testing.T) {
 			w.Header().Set("X-Consul-LastContact", "0")
 			w.Header().Set("X-Consul-KnownLeader", "true")
 			_, _ = w.Write([]byte(`["`))
-			_, _ = w.Write(bytes.Repeat([]byte("a"), maxAnswer))
+			_, _ = w.Write(bytes.Repeat([]byte("a"), maxResponseBytes))
 		})
 		a := start(t, Options{
-			Address: "http://127.0.0.1:1", TokenFile: tokenFile(t, "secret"), Edge: "a", Entry: entryOf("a", failover.Primary),
+			Address: "http://127.0.0.1:1", TokenFile: tokenFile(t, "secret"), Entry: entryOf("a", failover.Primary),
 		}, agent)
 		until(t, "both are told", func() bool {
 			s := a.Status().Error
-			return strings.Contains(s, errTooLong.Error()) && strings.Contains(s, "307")
+			return strings.Contains(s, "too large") && strings.Contains(s, "307")
 		})
 		if a.Status().Registered || a.Status().Leader {
 			t.Errorf("status is %+v", a.Status())
@@ -179,7 +179,7 @@ func TestLeaderlessAnswerDoesNotCount(t *testing.T) {
 		_, _ = w.Write([]byte("[]"))
 	}))
 	t.Cleanup(server.Close)
-	a := start(t, Options{Address: server.URL, Edge: "a", Entry: entryOf("a", failover.Primary)})
+	a := start(t, Options{Address: server.URL, Entry: entryOf("a", failover.Primary)})
 	until(t, "it is told", func() bool { return strings.Contains(a.Status().Error, errNoLeader.Error()) })
 	if a.Status().Leader || !a.last.Load().Confirmed.IsZero() {
 		t.Errorf("status is %+v", a.Status())
@@ -202,7 +202,7 @@ func TestNewerAgentIsAskedPastItsCopy(t *testing.T) {
 			w.Header().Set("X-Consul-KnownLeader", leader)
 			_, _ = w.Write([]byte("[]"))
 		})
-		a := start(t, Options{Address: "http://127.0.0.1:1", Edge: "a", Entry: entryOf("a", failover.Primary)}, agent)
+		a := start(t, Options{Address: "http://127.0.0.1:1", Entry: entryOf("a", failover.Primary)}, agent)
 		for range 3 { // the first does not wait yet
 			a.confirmed()
 		}

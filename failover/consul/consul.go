@@ -1,16 +1,15 @@
-// Package consul publishes one edge's entry in Consul and reads those of all
-// edges.
+// Package consul publishes one edge's entry in Consul and reads the entries of all edges.
 //
-// An edge writes its own entry and no other, through the agent beside it, so an
-// edge that is cut off cannot demote the rest. What it reads counts only as far
-// as a leader has just proven itself: an agent without one still answers, but
-// from the past.
+// An edge writes only its own entry, through its local agent. It accepts only reads that a leader
+// has confirmed, because an agent without a leader answers with stale data.
 package consul
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,27 +18,24 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/failover"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// MaxViewAge is how long a view counts after a leader confirmed it. In peace
-// one is confirmed every half second and is at most some 1.1 s old, so this
-// leaves time for an election among servers with raft_multiplier 1.
+// MaxViewAge is how long a confirmed view is valid. A view is normally confirmed twice a second and
+// at most about 1.1 s old. That leaves time for an election with raft_multiplier 1.
 const MaxViewAge = 3 * time.Second
 
-var errStarted = errors.New("consul publisher was run before")
+var errStarted = errors.New("consul publisher is already started")
 
-// View is what a Consul leader says of all edges. It is not changed after it
-// was given out.
+// View holds the entries that a Consul leader reported. It is immutable.
 type View struct {
-	// Entries are those of all edges, this one's too, by edge id. What could
-	// not be read is left out.
+	// Entries are the valid entries of all edges, including this one, sorted by edge.
 	Entries []failover.ConsulEntry
-	// Confirmed is when the question was asked that a leader answered with
-	// this, so the view is that old at most; zero: never. It carries Go's
-	// monotonic clock: [time.Since] tells its age whatever becomes of the
-	// wall clock.
+	// Confirmed is when the query was sent, with Go's monotonic reading. It is zero before the
+	// first.
 	Confirmed time.Time
 }
 
@@ -52,23 +48,19 @@ func (v *View) Of(edge string) *failover.ConsulEntry {
 	return &v.Entries[n]
 }
 
-// Status is how the publishing goes, for people.
+// Status describes the connection to Consul.
 type Status struct {
-	// Registered says that the agent took the entry and answered since.
-	Registered bool
-	// Leader says that one confirmed the view within [MaxViewAge].
-	Leader bool
-	// Confirmed is [View].Confirmed of the last view.
-	Confirmed time.Time
-	// Error is what keeps it from being registered or from reading, or "".
-	Error string
+	Registered bool      // the agent accepted the entry and has answered since
+	Leader     bool      // a leader confirmed the view within [MaxViewAge]
+	Confirmed  time.Time // of the last view
+	Entries    int       // in the last view
+	Error      string    // why publishing or reading fails, or ""
 }
 
-// Publisher keeps one edge's entry in Consul. Its methods are safe for
-// concurrent use.
+// Publisher keeps one edge's entry in Consul. It is safe for concurrent use.
 type Publisher struct {
 	opts      Options
-	id        string // of the service, and the beginning of its checks' ids
+	id        string // of the service, and the prefix of its checks' ids
 	token     *token
 	transport *http.Transport
 	client    *api.Client
@@ -76,112 +68,77 @@ type Publisher struct {
 
 	started  atomic.Bool
 	decision atomic.Pointer[failover.Decision]
-	// changed wakes the keeper: there is another decision, or the entry must
-	// be put right.
+	// changed wakes publishLoop after a new decision or tampering.
 	changed chan struct{}
-	// wrong says that Consul holds another entry than was published.
-	wrong atomic.Bool
-	// published is what the agent took last; nil while it is not known to
-	// hold any.
+	// tampered is set if the entry in Consul differs from the published one.
+	tampered atomic.Bool
+	// published is what the agent last accepted, or nil if that is unknown.
 	published atomic.Pointer[publication]
 
-	// cleared says that checks of an earlier life, of other options, are gone.
-	// Later ones are the operator's, as maintenance is, and stay. It belongs
-	// to the goroutine of Run, as unanswered does: the agent may take the last
-	// registration yet.
+	// cleared is set once the checks of an earlier process are removed. Checks added later, such as
+	// maintenance, belong to operators and stay. unanswered is set if the agent may still apply a
+	// registration that timed out. Only the goroutine of Run uses both.
 	cleared, unanswered bool
 
-	mu       sync.Mutex
-	view     View  // guarded by mu
-	keepErr  error // guarded by mu
-	watchErr error // guarded by mu
+	mu         sync.Mutex
+	view       View  // guarded by mu
+	publishErr error // guarded by mu
+	watchErr   error // guarded by mu
 }
 
-// publication is what the agent holds of this edge.
+// publication is this edge's entry as the agent has it.
 type publication struct {
-	in      bool
-	weight  int
-	token   string    // that it was registered with
-	changed time.Time // when it became that
+	inService bool
+	weight    int
+	token     string // that it was registered with
+	changed   time.Time
 }
 
-// New returns a publisher that does nothing before it is run. It reads the
-// files of the options and fails when they cannot be used; Consul need not be
-// there.
+// New reads the files in the options and returns a publisher. It does not contact Consul.
 func New(opts Options) (*Publisher, error) {
-	opts = opts.withDefaults()
-	if err := opts.validate(); err != nil {
-		return nil, err
+	opts.Service, opts.Log = cmp.Or(opts.Service, defaultService), cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
+	if err := validEntry(opts.Entry); err != nil {
+		return nil, fmt.Errorf("consul: entry: %w", err)
 	}
-	sent, err := newToken(opts.TokenFile, opts.Log)
-	if err != nil {
+	p := &Publisher{opts: opts, id: serviceID(opts.Service, opts.Entry.Edge), changed: make(chan struct{}, 1)}
+	if err := p.connect(); err != nil {
 		return nil, fmt.Errorf("consul: %w", err)
 	}
-	transport, client, err := opts.connect(sent)
-	if err != nil {
-		return nil, err
-	}
-	p := &Publisher{
-		opts:      opts,
-		id:        serviceID(opts.Service, opts.Edge),
-		token:     sent,
-		transport: transport,
-		client:    client,
-		changed:   make(chan struct{}, 1),
-	}
 	p.decision.Store(&failover.Decision{Weight: opts.Entry.Weight})
-	if err := newMetrics(opts.Registerer, p); err != nil {
-		return nil, err
+	if opts.Registerer == nil {
+		return p, nil
 	}
-	return p, nil
+	return p, opts.Registerer.Register(prometheus.CollectorFunc(p.collect))
 }
 
-// Set has the entry be what d says, soon; of several, the latest counts. It
-// never blocks. A weight outside 1 to [failover.MaxWeight] is brought into it.
-// Before the first, the entry is out.
+// Set publishes d in the background, with its weight clamped. The latest call wins. Until the first
+// call, the entry is out of service.
 func (p *Publisher) Set(d failover.Decision) {
-	d.Weight = min(max(d.Weight, 1), failover.MaxWeight)
+	d.Weight = failover.ClampWeight(d.Weight)
 	if old := p.decision.Swap(&d); *old != d {
-		p.wake()
+		wait.Wake(p.changed)
 	}
 }
 
-func (p *Publisher) wake() {
-	select {
-	case p.changed <- struct{}{}:
-	default: // it will look anyway
-	}
-}
-
-// Status returns how it goes now.
+// Status returns the current status.
 func (p *Publisher) Status() Status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := Status{
 		Registered: p.published.Load() != nil,
-		Leader:     p.confirmedLocked(),
+		Leader:     !p.view.Confirmed.IsZero() && time.Since(p.view.Confirmed) <= MaxViewAge,
 		Confirmed:  p.view.Confirmed,
+		Entries:    len(p.view.Entries),
 	}
-	var texts []string
-	for _, err := range []error{p.keepErr, p.watchErr} {
-		if err != nil {
-			texts = append(texts, err.Error())
-		}
+	if err := errors.Join(p.publishErr, p.watchErr); err != nil {
+		s.Error = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
-	s.Error = strings.Join(texts, "; ")
 	return s
 }
 
-func (p *Publisher) confirmedLocked() bool {
-	return !p.view.Confirmed.IsZero() && time.Since(p.view.Confirmed) <= MaxViewAge
-}
-
-// Run registers the entry, keeps it as [Publisher.Set] says and watches those
-// of all edges until ctx ends; then it removes its own, for at most two
-// seconds, and returns nil. A registration that is under way then is waited for
-// before, for up to ten seconds: the agent takes it in whether anybody waits or
-// not. Consul being away is no error: it is tried for ever, at most two seconds
-// apart, and what it lost is registered again. Run can be called once.
+// Run publishes the entry and watches all entries until ctx ends. It then waits up to 10 s for a
+// registration in flight, tries for 2 s to remove the entry, and returns nil. While Consul is
+// unavailable, it retries at least every 2 s and then registers again. Run can be called once.
 func (p *Publisher) Run(ctx context.Context) error {
 	if p.started.Swap(true) {
 		return errStarted
@@ -189,8 +146,10 @@ func (p *Publisher) Run(ctx context.Context) error {
 	defer p.transport.CloseIdleConnections()
 	var wg sync.WaitGroup
 	wg.Go(func() { p.watch(ctx) })
-	p.keep(ctx)
+	p.publishLoop(ctx)
 	wg.Wait()
-	p.leave(context.WithoutCancel(ctx))
+	if err := p.leave(context.WithoutCancel(ctx)); err != nil {
+		p.opts.Log.Warn("entry could not be removed from Consul", "service", p.id, "error", err)
+	}
 	return nil
 }

@@ -35,8 +35,7 @@ func TestEntryFollowsDecisions(t *testing.T) {
 	alive := answer()
 	entry := entryOf("edge-1", failover.Primary)
 	a := start(t, Options{
-		Address: cluster.Address(0), Edge: "edge-1", Entry: entry, CheckURL: "http://" + address,
-		Meta: map[string]string{"release": "v7"},
+		Address: cluster.Address(0), Entry: entry, CheckURL: "http://" + address,
 	})
 
 	// Nothing was decided: it is there, and out.
@@ -45,7 +44,7 @@ func TestEntryFollowsDecisions(t *testing.T) {
 		t.Fatalf("published %+v, want %+v", first.Entry, entry)
 	}
 	client := cluster.Client(0)
-	if got := service(t, client, "grayfed-gateway-edge-1"); got.Service.Meta["release"] != "v7" ||
+	if got := service(t, client, "grayfed-gateway-edge-1"); got.Service.Meta[metaEdge] != "edge-1" ||
 		!slices.Equal(got.Service.Tags, []string{"az1", "primary"}) || got.Service.Address != "203.0.113.5" {
 		t.Fatalf("Consul holds %+v", got.Service)
 	}
@@ -106,9 +105,9 @@ func TestEdgesLeaveEachOtherAlone(t *testing.T) {
 	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	client := cluster.Client(0)
-	a := start(t, Options{Address: cluster.Address(0), Edge: "a", Entry: entryOf("a", failover.Primary)})
+	a := start(t, Options{Address: cluster.Address(0), Entry: entryOf("a", failover.Primary)})
 	// The id of one begins with that of the other.
-	b := start(t, Options{Address: cluster.Address(0), Edge: "a-held", Entry: entryOf("a-held", failover.Standby)})
+	b := start(t, Options{Address: cluster.Address(0), Entry: entryOf("a-held", failover.Standby)})
 	b.Set(failover.Decision{InService: true, Weight: 9})
 	a.sees("a-held", 9, true)
 	other := &api.AgentServiceRegistration{ID: "grayfed-gateway", Name: "another", Port: 1}
@@ -146,7 +145,7 @@ func TestAgentComesAndGoes(t *testing.T) {
 	cluster.Kill(0)
 
 	// Without an agent nothing is known, and Run goes on.
-	a := start(t, Options{Address: cluster.Address(0), Edge: "a", Entry: entryOf("a", failover.Primary)})
+	a := start(t, Options{Address: cluster.Address(0), Entry: entryOf("a", failover.Primary)})
 	a.Set(failover.Decision{InService: true, Weight: 40})
 	until(t, "both the failures are told", func() bool {
 		s := a.Status()
@@ -186,7 +185,7 @@ func TestAgentComesAndGoes(t *testing.T) {
 func TestQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := consultest.Start(t, 5, consultest.Options{})
-	a := start(t, Options{Address: cluster.Address(4), Edge: "a", Entry: entryOf("a", failover.Standby)})
+	a := start(t, Options{Address: cluster.Address(4), Entry: entryOf("a", failover.Standby)})
 	a.Set(failover.Decision{InService: true, Weight: 10})
 	a.sees("a", 10, true)
 
@@ -228,7 +227,7 @@ func TestRunEndsAtOnce(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	t.Cleanup(server.Close)
-	p, err := New(Options{Address: server.URL, Edge: "a", Entry: entryOf("a", failover.Primary)})
+	p, err := New(Options{Address: server.URL, Entry: entryOf("a", failover.Primary)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,21 +17,18 @@ import (
 )
 
 const (
-	maxEntries   = 1024 // that are read; far above the edges of a federation
+	maxEntries   = 1024 // far more than a federation has edges
 	maxAddresses = 8    // of one entry
+	maxMetaValue = 512  // bytes; Consul's metaValueMaxLength
 
-	// holdTTL is after how long an edge that says nothing is out by its own
-	// check. It speaks each second, but an agent without a leader may keep
-	// two requests waiting for seven seconds each, and that must not put an
-	// edge out.
-	holdTTL = "20s"
-	// checkEvery and checkTimeout are of the HTTP check. One second is the
-	// least that Consul does.
-	checkEvery, checkTimeout = "1s", "1s"
+	// checkTTL is the silence after which an edge's TTL check fails. The edge updates it every
+	// second, but an agent without a leader may block two requests for 7 s each.
+	checkTTL = "20s"
+	// The timing of the HTTP check. One second is Consul's minimum.
+	checkInterval, checkTimeout = "1s", "1s"
 )
 
-// The entry is in the service's meta, and its weight and port where Consul has
-// them.
+// Keys of the service's metadata. Weight and port use Consul's own fields.
 const (
 	metaEdge      = "edge"
 	metaZone      = "zone"
@@ -39,46 +36,46 @@ const (
 	metaAddresses = "addresses" // separated by commas
 )
 
-var metaKeys = [...]string{metaEdge, metaZone, metaRole, metaAddresses}
-
 func serviceID(service, edge string) string { return service + "-" + edge }
 
-// holdID is the id of the check that the edge holds itself, by its service's.
-func holdID(id string) string { return id + "-held" }
+// ttlCheckID returns the id of the check that the edge updates.
+func ttlCheckID(id string) string { return id + "-held" }
 
-// httpID is the id of the check that the agent does.
-func httpID(id string) string { return id + "-alive" }
+// httpCheckID returns the id of the check that the agent performs.
+func httpCheckID(id string) string { return id + "-alive" }
 
-// registration is the entry in Consul's words.
-func (o *Options) registration(in bool, weight int) *api.AgentServiceRegistration {
-	id := serviceID(o.Service, o.Edge)
+func ttlStatus(inService bool) string {
+	if inService {
+		return api.HealthPassing
+	}
+	return api.HealthCritical
+}
+
+// registration returns the entry as a Consul service.
+func (o *Options) registration(inService bool, weight int) *api.AgentServiceRegistration {
+	id := serviceID(o.Service, o.Entry.Edge)
 	addresses := make([]string, len(o.Entry.Addresses))
 	for i, a := range o.Entry.Addresses {
 		addresses[i] = a.Unmap().String()
 	}
 	meta := map[string]string{
-		metaEdge:      o.Edge,
+		metaEdge:      o.Entry.Edge,
 		metaZone:      o.Entry.Zone,
 		metaRole:      o.Entry.Role.String(),
 		metaAddresses: strings.Join(addresses, ","),
 	}
-	maps.Copy(meta, o.Meta)
-	state := api.HealthCritical
-	if in {
-		state = api.HealthPassing
-	}
 	checks := api.AgentServiceChecks{{
-		CheckID: holdID(id),
+		CheckID: ttlCheckID(id),
 		Name:    "held by the edge",
-		TTL:     holdTTL,
-		Status:  state,
+		TTL:     checkTTL,
+		Status:  ttlStatus(inService),
 	}}
 	if o.CheckURL != "" {
 		checks = append(checks, &api.AgentServiceCheck{
-			CheckID:       httpID(id),
+			CheckID:       httpCheckID(id),
 			Name:          "the edge answers",
 			HTTP:          o.CheckURL,
-			Interval:      checkEvery,
+			Interval:      checkInterval,
 			Timeout:       checkTimeout,
 			TLSSkipVerify: o.CheckSkipVerify,
 		})
@@ -90,16 +87,15 @@ func (o *Options) registration(in bool, weight int) *api.AgentServiceRegistratio
 		Meta:    meta,
 		Address: addresses[0],
 		Port:    int(o.Entry.Port),
-		// Consul's DNS gives out what only warns, too.
+		// Consul's DNS also answers with services in the warning state.
 		Weights: &api.AgentWeights{Passing: weight, Warning: weight},
 		Checks:  checks,
 	}
 }
 
-// held is an entry of any service as Consul tells it, as far as it matters.
-// The types of consul/api for that are not used: decoding them panics on a
-// check whose definition is null.
-type held struct {
+// serviceHealth is an element of /v1/health/service. The types of consul/api are not used, because
+// decoding them panics on a check whose definition is null.
+type serviceHealth struct {
 	Node    struct{ Node string }
 	Service struct {
 		ID          string
@@ -115,12 +111,12 @@ type held struct {
 
 type check struct{ CheckID, ServiceID, Status, Output string }
 
-// holds reports whether found is what o and p say.
-func (o *Options) holds(found *held, p *publication) bool {
-	want := o.registration(p.in, p.weight)
+// matches reports whether found is the entry that was published.
+func (o *Options) matches(found *serviceHealth, p *publication) bool {
+	want := o.registration(p.inService, p.weight)
 	s := &found.Service
 	if s.Address != want.Address || s.Port != want.Port || !slices.Equal(s.Tags, want.Tags) ||
-		!maps.Equal(s.Meta, want.Meta) || s.Weights.Passing != want.Weights.Passing || s.Weights.Warning != want.Weights.Warning {
+		!maps.Equal(s.Meta, want.Meta) || s.Weights != *want.Weights {
 		return false
 	}
 	for _, wanted := range want.Checks {
@@ -132,15 +128,14 @@ func (o *Options) holds(found *held, p *publication) bool {
 	return true
 }
 
-// refusal is an entry that was left out.
-type refusal struct {
+// rejection is an entry that was ignored.
+type rejection struct {
 	where string // node and service id
 	err   error
 }
 
-// decode reads what Consul holds of a service. Others write it: what is not an
-// edge's entry is refused, not believed.
-func decode(service string, found []held) (entries []failover.ConsulEntry, refused []refusal) {
+// decode returns the valid entries of a service and rejects the rest, since others can write them.
+func decode(service string, found []serviceHealth) (entries []failover.ConsulEntry, rejected []rejection) {
 	type candidate struct {
 		failover.ConsulEntry
 		created uint64
@@ -150,52 +145,40 @@ func decode(service string, found []held) (entries []failover.ConsulEntry, refus
 	for i := range found {
 		f := &found[i]
 		if i == maxEntries {
-			refused = append(refused, refusal{"the rest", fmt.Errorf("there are %d entries, read are %d", len(found), maxEntries)})
+			rejected = append(rejected, rejection{"the rest", fmt.Errorf("there are %d entries, allowed %d", len(found), maxEntries)})
 			break
 		}
-		c := candidate{where: where(f)}
+		c := candidate{where: where(f), created: f.Service.CreateIndex}
 		var err error
-		if c.ConsulEntry, err = read(service, f); err != nil {
-			refused = append(refused, refusal{c.where, err})
+		if c.ConsulEntry, err = decodeEntry(service, f); err != nil {
+			rejected = append(rejected, rejection{c.where, err})
 			continue
 		}
-		c.created = f.Service.CreateIndex
-		// The same edge at two nodes is one that moved to another agent: the
-		// one in service counts, else the newer.
-		old, twice := best[c.Edge]
-		if twice {
-			older := old
-			if cmp.Or(order(old.InService(), c.InService()), cmp.Compare(old.created, c.created), cmp.Compare(old.where, c.where)) > 0 {
-				c, older = old, c
+		// An edge on two nodes has moved. The entry in service wins, or else the newer one.
+		if old, twice := best[c.Edge]; twice {
+			keepOld := cmp.Or(cmp.Compare(old.created, c.created), cmp.Compare(old.where, c.where)) > 0
+			if old.InService() != c.InService() {
+				keepOld = old.InService()
 			}
-			refused = append(refused, refusal{older.where, fmt.Errorf("edge %s is also at %s", c.Edge, c.where)})
+			if keepOld {
+				c, old = old, c
+			}
+			rejected = append(rejected, rejection{old.where, fmt.Errorf("edge %s is also at %s", c.Edge, c.where)})
 		}
 		best[c.Edge] = c
 	}
 	for _, edge := range slices.Sorted(maps.Keys(best)) {
 		entries = append(entries, best[edge].ConsulEntry)
 	}
-	return entries, refused
+	return entries, rejected
 }
 
-// order is 1 when a alone holds, -1 when b alone does.
-func order(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
-// where names an entry in a log, however strange it is.
-func where(f *held) string {
+// where returns an entry's node and service id, quoted for the log.
+func where(f *serviceHealth) string {
 	return federation.Quote(f.Node.Node) + " " + federation.Quote(f.Service.ID)
 }
 
-// read reads one entry.
-func read(service string, f *held) (failover.ConsulEntry, error) {
+func decodeEntry(service string, f *serviceHealth) (failover.ConsulEntry, error) {
 	s := &f.Service
 	r := failover.ConsulEntry{Entry: failover.Entry{
 		Edge:   s.Meta[metaEdge],
@@ -219,31 +202,31 @@ func read(service string, f *held) (failover.ConsulEntry, error) {
 	if s.ID != serviceID(service, r.Edge) {
 		return failover.ConsulEntry{}, fmt.Errorf("edge %s is not the one of service %s", r.Edge, federation.Quote(s.ID))
 	}
-	judge(&r, s.ID, f.Checks)
+	applyChecks(&r, s.ID, f.Checks)
 	return r, nil
 }
 
-// What Consul says in a check's place.
+// Check ids and output that Consul generates.
 const (
 	nodeMaintenance    = "_node_maintenance"
 	serviceMaintenance = "_service_maintenance:" // and the service's id
-	expired            = "TTL expired"           // how the output begins of a check that was not updated
+	expired            = "TTL expired"           // prefix of the output
 )
 
-// said is the output of the check that the edge holds itself.
-func said(d failover.Decision) string { return d.State.String() + ": " + d.Reason }
+// checkOutput returns the output of the TTL check.
+func checkOutput(d failover.Decision) string { return d.State.String() + ": " + d.Reason }
 
-// judge finds out from an entry's checks what the edge says of itself, and whether it lives.
-// Consul brings a new output to its leader at once only when the status changes with it.
-// What is critical without a word of leaving could serve, as far as is known.
-func judge(r *failover.ConsulEntry, id string, checks []check) {
+// applyChecks derives state, liveness and maintenance from an entry's checks. An agent syncs new
+// output at once only if the status changes too. So a critical TTL check means waiting, unless its
+// output says leaving.
+func applyChecks(r *failover.ConsulEntry, id string, checks []check) {
 	r.Alive = true
 	for _, c := range checks {
 		bad := c.Status != api.HealthPassing && c.Status != api.HealthWarning
 		switch {
 		case c.CheckID == nodeMaintenance, c.CheckID == serviceMaintenance+id:
 			r.Maintenance = r.Maintenance || bad
-		case c.CheckID != holdID(id) || c.ServiceID != id:
+		case c.CheckID != ttlCheckID(id) || c.ServiceID != id:
 			r.Alive = r.Alive && !bad
 		case c.Status == api.HealthPassing:
 			r.State = federation.EntryInService
@@ -258,8 +241,7 @@ func judge(r *failover.ConsulEntry, id string, checks []check) {
 	}
 }
 
-// parseAddresses reads addresses separated by commas. A hostile text is not
-// split beyond what is allowed.
+// parseAddresses parses a comma-separated list of bounded length.
 func parseAddresses(text string) ([]netip.Addr, error) {
 	if len(text) > maxMetaValue {
 		return nil, fmt.Errorf("addresses take %d bytes, allowed %d", len(text), maxMetaValue)
@@ -268,14 +250,14 @@ func parseAddresses(text string) ([]netip.Addr, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		a, err := netip.ParseAddr(part)
 		if err != nil {
-			return nil, fmt.Errorf("address %s is none", federation.Quote(part))
+			return nil, fmt.Errorf("address %s is not an IP address", federation.Quote(part))
 		}
 		addresses = append(addresses, a.Unmap())
 	}
 	return addresses, nil
 }
 
-// validEntry checks what may be published or believed.
+// validEntry checks an entry before it is published or accepted.
 func validEntry(e failover.Entry) error {
 	switch {
 	case !federation.ValidName(e.Edge):
@@ -297,7 +279,7 @@ func validEntry(e failover.Entry) error {
 		case !a.IsValid() || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast():
 			return fmt.Errorf("address %s cannot be reached by clients", a)
 		case slices.ContainsFunc(e.Addresses[:i], func(b netip.Addr) bool { return b.Unmap() == a }):
-			return fmt.Errorf("address %s is there twice", a)
+			return fmt.Errorf("address %s is listed twice", a)
 		}
 	}
 	return nil

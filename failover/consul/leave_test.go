@@ -19,7 +19,7 @@ func TestNothingIsLeftByAnAgentThatHangs(t *testing.T) {
 	client := cluster.Client(0)
 	for _, edge := range []string{"a", "b", "c"} { // the order that the agent takes is chance
 		cluster.Freeze(0)
-		e := start(t, Options{Address: cluster.Address(0), Edge: edge, Entry: entryOf(edge, failover.Primary)})
+		e := start(t, Options{Address: cluster.Address(0), Entry: entryOf(edge, failover.Primary)})
 		until(t, "the registration is under way", func() bool { return e.counters.registrations.Load() > 0 })
 		ended := make(chan struct{})
 		go func() {
@@ -33,7 +33,7 @@ func TestNothingIsLeftByAnAgentThatHangs(t *testing.T) {
 		cluster.Thaw(0)
 		<-ended
 		// One that comes later has its turn after what came before.
-		later := start(t, Options{Address: cluster.Address(0), Edge: "later", Entry: entryOf("later", failover.Primary)})
+		later := start(t, Options{Address: cluster.Address(0), Entry: entryOf("later", failover.Primary)})
 		later.sees("later", 50, false)
 		later.missing(edge)
 		later.stop()
@@ -58,7 +58,7 @@ func TestLeavingIsSaidAgain(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var said int64
-			p, err := New(Options{Address: "http://127.0.0.1:1", Edge: "a", Entry: entryOf("a", failover.Primary)})
+			p, err := New(Options{Address: "http://127.0.0.1:1", Entry: entryOf("a", failover.Primary)})
 			if err != nil {
 				t.Fatal(err)
 			}

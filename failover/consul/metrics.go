@@ -1,70 +1,35 @@
 package consul
 
 import (
-	"fmt"
+	"cmp"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// counters only grow.
 type counters struct {
 	registrations atomic.Uint64
 	failures      atomic.Uint64
 	corrections   atomic.Uint64
-	refused       atomic.Uint64
+	rejected      atomic.Uint64
 }
 
-// newMetrics publishes how the publishing goes; with a nil registerer nowhere.
-func newMetrics(reg prometheus.Registerer, p *Publisher) error {
-	if reg == nil {
-		return nil
+func (p *Publisher) collect(ch chan<- prometheus.Metric) {
+	gauge := func(name, help string, value float64) {
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, nil), prometheus.GaugeValue, value)
 	}
-	var collectors []prometheus.Collector
-	gauge := func(name, help string, read func() float64) {
-		collectors = append(collectors, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, read))
+	counter := func(name, help string, value *atomic.Uint64) {
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue, float64(value.Load()))
 	}
-	counter := func(name, help string, read *atomic.Uint64) {
-		collectors = append(collectors, prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help},
-			func() float64 { return float64(read.Load()) }))
-	}
-	flag := func(set bool) float64 {
-		if set {
-			return 1
-		}
-		return 0
-	}
-	gauge("grayfed_consul_registered", "1 while Consul's agent holds this edge's entry.", func() float64 { return flag(p.Status().Registered) })
-	gauge("grayfed_consul_leader", "1 while a Consul leader confirms what is read.", func() float64 { return flag(p.Status().Leader) })
-	gauge("grayfed_consul_confirmed_timestamp_seconds", "When a Consul leader confirmed the entries last; 0: never.", func() float64 {
-		confirmed := p.Status().Confirmed
-		if confirmed.IsZero() {
-			return 0
-		}
-		return float64(confirmed.UnixNano()) / float64(time.Second)
-	})
-	gauge("grayfed_consul_entries", "Edges' entries in Consul.", func() float64 {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return float64(len(p.view.Entries))
-	})
-	gauge("grayfed_consul_published_weight", "Weight of this edge's entry as published; 0 while it is out or not there.", func() float64 {
-		published := p.published.Load()
-		if published == nil || !published.in {
-			return 0
-		}
-		return float64(published.weight)
-	})
-	c := &p.counters
-	counter("grayfed_consul_registrations_total", "Times that this edge's entry was given to Consul's agent.", &c.registrations)
-	counter("grayfed_consul_failed_requests_total", "Requests to Consul's agent that failed.", &c.failures)
-	counter("grayfed_consul_corrections_total", "Times that Consul held another entry of this edge than was published.", &c.corrections)
-	counter("grayfed_consul_rejected_entries_total", "Entries in Consul that were not believed, each once while it stays as it is.", &c.refused)
-	for _, collector := range collectors {
-		if err := reg.Register(collector); err != nil {
-			return fmt.Errorf("register metrics of Consul: %w", err)
-		}
-	}
-	return nil
+	s, published, c := p.Status(), cmp.Or(p.published.Load(), &publication{}), &p.counters
+	oneIf := map[bool]float64{true: 1}
+	gauge("grayfed_consul_registered", "1 while the Consul agent has this edge's entry.", oneIf[s.Registered])
+	gauge("grayfed_consul_leader", "1 while a Consul leader confirms the entries.", oneIf[s.Leader])
+	gauge("grayfed_consul_confirmed_timestamp_seconds", "When a Consul leader last confirmed the entries; 0 if never.", float64(max(s.Confirmed.UnixMicro(), 0))/1e6)
+	gauge("grayfed_consul_entries", "Entries of edges in Consul.", float64(s.Entries))
+	gauge("grayfed_consul_published_weight", "Published weight of this edge's entry; 0 while it is out of service or not registered.", oneIf[published.inService]*float64(published.weight))
+	counter("grayfed_consul_registrations_total", "Registrations sent to the Consul agent.", &c.registrations)
+	counter("grayfed_consul_failed_requests_total", "Failed requests to the Consul agent.", &c.failures)
+	counter("grayfed_consul_corrections_total", "Times that this edge's entry in Consul differed from the published one.", &c.corrections)
+	counter("grayfed_consul_rejected_entries_total", "Invalid entries found in Consul, each counted once.", &c.rejected)
 }

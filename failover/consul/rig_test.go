@@ -103,7 +103,7 @@ func until(t *testing.T, what string, holds func() bool) {
 func (r *running) sees(edge string, weight int, passing bool) failover.ConsulEntry {
 	r.t.Helper()
 	var found failover.ConsulEntry
-	until(r.t, fmt.Sprintf("%s sees %s with weight %d, passing %v", r.opts.Edge, edge, weight, passing), func() bool {
+	until(r.t, fmt.Sprintf("%s sees %s with weight %d, passing %v", r.opts.Entry.Edge, edge, weight, passing), func() bool {
 		at := slices.IndexFunc(r.last.Load().Entries, func(e failover.ConsulEntry) bool { return e.Edge == edge })
 		if at < 0 {
 			return false
@@ -117,7 +117,7 @@ func (r *running) sees(edge string, weight int, passing bool) failover.ConsulEnt
 // missing waits until the view is without edge.
 func (r *running) missing(edge string) {
 	r.t.Helper()
-	until(r.t, r.opts.Edge+" sees no "+edge, func() bool {
+	until(r.t, r.opts.Entry.Edge+" sees no "+edge, func() bool {
 		v := r.last.Load()
 		return !v.Confirmed.IsZero() && !slices.ContainsFunc(v.Entries, func(e failover.ConsulEntry) bool { return e.Edge == edge })
 	})
@@ -127,7 +127,7 @@ func (r *running) missing(edge string) {
 func (r *running) confirmed() {
 	r.t.Helper()
 	now := time.Now()
-	until(r.t, "a leader confirms what "+r.opts.Edge+" sees", func() bool { return r.last.Load().Confirmed.After(now) })
+	until(r.t, "a leader confirms what "+r.opts.Entry.Edge+" sees", func() bool { return r.last.Load().Confirmed.After(now) })
 }
 
 // settled waits until Consul holds what was published, and nothing that has put it
@@ -141,21 +141,21 @@ func (r *running) settled(c *api.Client) {
 		d := *r.decision.Load()
 		d.Reason = fmt.Sprint("settled ", n)
 		r.Set(d)
-		until(r.t, r.opts.Edge+" has said all", func() bool {
+		until(r.t, r.opts.Entry.Edge+" has said all", func() bool {
 			checks, err := c.Agent().Checks()
-			own := checks[holdID(r.id)]
-			return err == nil && own != nil && own.Output == said(d)
+			own := checks[ttlCheckID(r.id)]
+			return err == nil && own != nil && own.Output == checkOutput(d)
 		})
-		until(r.t, "Consul holds what "+r.opts.Edge+" published", func() bool {
+		until(r.t, "Consul holds what "+r.opts.Entry.Edge+" published", func() bool {
 			held := service(r.t, c, r.id)
-			return held != nil && r.opts.holds(asHeld(held), &publication{in: d.InService, weight: d.Weight})
+			return held != nil && r.opts.matches(asHeld(held), &publication{inService: d.InService, weight: d.Weight})
 		})
 		r.confirmed()
 		if r.counters.corrections.Load() == corrections {
 			return
 		}
 		if n == 5 {
-			r.t.Fatalf("%s puts its entry right without end", r.opts.Edge)
+			r.t.Fatalf("%s puts its entry right without end", r.opts.Entry.Edge)
 		}
 	}
 }

@@ -42,16 +42,16 @@ func TestTamperedEntryIsPutRight(t *testing.T) {
 			s.Meta[metaAddresses] = "192.0.2.66"
 			return catalog(s)
 		},
-		"state": func(v victim) error { return client.Agent().UpdateTTL(holdID(v.id), "", api.HealthPassing) },
+		"state": func(v victim) error { return client.Agent().UpdateTTL(ttlCheckID(v.id), "", api.HealthPassing) },
 		"state-in-the-catalog": func(v victim) error {
 			// This client's own type has a field that the agent does not know.
 			return second(client.Raw().Write("/v1/catalog/register", map[string]any{
 				"Node": cluster.Node(0), "SkipNodeUpdate": true,
-				"Check": map[string]string{"Node": cluster.Node(0), "CheckID": holdID(v.id), "ServiceID": v.id, "Status": api.HealthPassing},
+				"Check": map[string]string{"Node": cluster.Node(0), "CheckID": ttlCheckID(v.id), "ServiceID": v.id, "Status": api.HealthPassing},
 			}, nil, nil))
 		},
-		"without-own-check":   func(v victim) error { return client.Agent().CheckDeregister(holdID(v.id)) },
-		"without-HTTP-check":  func(v victim) error { return client.Agent().CheckDeregister(httpID(v.id)) },
+		"without-own-check":   func(v victim) error { return client.Agent().CheckDeregister(ttlCheckID(v.id)) },
+		"without-HTTP-check":  func(v victim) error { return client.Agent().CheckDeregister(httpCheckID(v.id)) },
 		"gone-from-the-agent": func(v victim) error { return client.Agent().ServiceDeregister(v.id) },
 		"gone-from-the-catalog": func(v victim) error {
 			return second(client.Catalog().Deregister(&api.CatalogDeregistration{Node: cluster.Node(0), ServiceID: v.id}, nil))
@@ -61,7 +61,7 @@ func TestTamperedEntryIsPutRight(t *testing.T) {
 			t.Parallel()
 			metrics := prometheus.NewRegistry()
 			a := start(t, Options{
-				Address: cluster.Address(0), Edge: edge, Entry: entryOf(edge, failover.Standby),
+				Address: cluster.Address(0), Entry: entryOf(edge, failover.Standby),
 				CheckURL: alive.URL, Registerer: metrics,
 			})
 			a.Set(failover.Decision{Weight: 20})
@@ -74,7 +74,7 @@ func TestTamperedEntryIsPutRight(t *testing.T) {
 			want := &publication{weight: 20}
 			until(t, "it is put right", func() bool {
 				now := service(t, client, v.id)
-				return now != nil && sum(now) > sum(before) && a.opts.holds(asHeld(now), want)
+				return now != nil && sum(now) > sum(before) && a.opts.matches(asHeld(now), want)
 			})
 			if got, err := metrics.Gather(); err != nil || len(got) != 9 {
 				t.Errorf("there are %d metrics, want 9: %v", len(got), err)
@@ -103,8 +103,8 @@ func sum(f *api.ServiceEntry) uint64 {
 	return indexes
 }
 
-func asHeld(f *api.ServiceEntry) *held {
-	var h held
+func asHeld(f *api.ServiceEntry) *serviceHealth {
+	var h serviceHealth
 	s := &h.Service
 	s.ID, s.Tags, s.Meta, s.Address, s.Port, s.Weights = f.Service.ID, f.Service.Tags, f.Service.Meta, f.Service.Address, f.Service.Port, f.Service.Weights
 	for _, c := range f.Checks {

@@ -1,7 +1,6 @@
 package consul
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -9,51 +8,42 @@ import (
 	"sync"
 )
 
-// token is what goes with every request. It is read from its file for each, as
-// certificates are for each connection, so that one that is rotated needs no
-// restart.
+// token is the ACL token. Its file is read for each request, so that rotation needs no restart.
 type token struct {
-	path string // "": there is none
+	path string // empty without a token
 	log  *slog.Logger
 
 	mu      sync.Mutex
 	value   string // guarded by mu: the last that could be read
-	failure string // guarded by mu: why there is none in the file now
+	failure string // guarded by mu: the last read's error, to log each one once
 }
 
 // newToken reads the file for the first time.
-func newToken(path string, log *slog.Logger) (*token, error) {
-	t := &token{path: path, log: log}
-	if path == "" {
-		return t, nil
+func newToken(path string, log *slog.Logger) (t *token, err error) {
+	t = &token{path: path, log: log}
+	if path != "" {
+		t.value, err = readToken(path)
 	}
-	var err error
-	if t.value, err = readToken(path); err != nil {
-		return nil, err
-	}
-	return t, nil
+	return t, err
 }
 
-// current is what the file says now, or said last when it cannot be used.
+// current returns the token in the file, or the previous one if the file is invalid.
 func (t *token) current() string {
 	if t.path == "" {
 		return ""
 	}
 	value, err := readToken(t.path)
-	failure := ""
-	if err != nil {
-		failure = err.Error()
-	}
+	failure := fmt.Sprint(err)
 	t.mu.Lock()
-	news := failure != t.failure
+	changed := failure != t.failure
 	t.failure = failure
 	if err == nil {
 		t.value = value
 	}
 	value = t.value
 	t.mu.Unlock()
-	if news && err != nil {
-		t.log.Warn("token of Consul cannot be read, the one before is used", "error", err)
+	if changed && err != nil {
+		t.log.Warn("Consul token cannot be read, keeping the previous one", "error", err)
 	}
 	return value
 }
@@ -68,12 +58,9 @@ func readToken(path string) (string, error) {
 	line = strings.TrimSuffix(line, "\r")
 	switch {
 	case line == "":
-		err = errors.New("its first line is empty")
+		return "", fmt.Errorf("read token of %s: its first line is empty", path)
 	case strings.ContainsFunc(line, func(r rune) bool { return r <= ' ' || r > '~' }):
-		err = errors.New("it has characters that a header cannot carry")
-	}
-	if err != nil {
-		return "", fmt.Errorf("read token of %s: %w", path, err)
+		return "", fmt.Errorf("read token of %s: it has characters that are not allowed in a header", path)
 	}
 	return line, nil
 }

@@ -53,10 +53,10 @@ func TestTokenIsRotated(t *testing.T) {
 	first, second, third := token("first"), token("second"), token("third")
 	file := tokenFile(t, first+"\n")
 	a := start(t, Options{
-		Address: cluster.Address(0), TokenFile: file, Edge: "a", Entry: entryOf("a", failover.Primary), CheckURL: alive.URL,
+		Address: cluster.Address(0), TokenFile: file, Entry: entryOf("a", failover.Primary), CheckURL: alive.URL,
 	})
 	b := start(t, Options{
-		Address: cluster.Address(0), TokenFile: tokenFile(t, token("other")), Edge: "b", Entry: entryOf("b", failover.Primary),
+		Address: cluster.Address(0), TokenFile: tokenFile(t, token("other")), Entry: entryOf("b", failover.Primary),
 	})
 	a.Set(failover.Decision{InService: true, Weight: 40})
 	b.sees("a", 40, true)

@@ -7,74 +7,68 @@ import (
 	"time"
 
 	"github.com/hashicorp/consul/api"
+
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const (
-	// watchWait is how long a question waits for a change before it is
-	// answered as it is. Each answer proves a leader, so this is also how
-	// often one is.
+	// watchWait is the wait time of a blocking query, and so how often a leader is confirmed.
 	watchWait = 500 * time.Millisecond
-	// watchTimeout bounds a question. Without a leader an agent waits up to
-	// seven seconds for one (rpc_hold_timeout); nothing is lost by giving up
-	// earlier, and the next may find one.
+	// watchTimeout limits a query. An agent would wait 7 s for a leader (rpc_hold_timeout), but the
+	// next query may find one sooner.
 	watchTimeout = watchWait + 1500*time.Millisecond
-	// watchPause parts two questions, so that entries that change without end
-	// do not keep the edge busy.
+	// watchPause separates two queries, so that constant changes do not keep the edge busy.
 	watchPause = 20 * time.Millisecond
-	// The wait after a failure, doubling.
+	// The backoff after a failure.
 	watchRetryMin, watchRetryMax = 100 * time.Millisecond, time.Second
-	// The time that what was published has to get to where it is read before
-	// it is published again; doubling as long as that does not help, as with
-	// a token that may not read it.
-	patienceMin, patienceMax = time.Second, 30 * time.Second
+	// The time for a published entry to become visible before it is published again. It doubles
+	// while that does not help, for example with a token that cannot read the entry.
+	minGrace, maxGrace = time.Second, 30 * time.Second
 )
 
 var errNoLeader = errors.New("there is no leader")
 
 // watch reads the entries of all edges until ctx ends.
 func (p *Publisher) watch(ctx context.Context) {
-	again := backoff{min: watchRetryMin, max: watchRetryMax}
-	w := watcher{publisher: p, patience: patienceMin}
+	backoff := wait.Backoff{First: watchRetryMin, Max: watchRetryMax}
+	w := watcher{publisher: p, grace: minGrace}
 	var index uint64
 	for ctx.Err() == nil {
 		asked := time.Now()
-		found, reached, err := p.ask(ctx, index)
+		found, reached, err := p.query(ctx, index)
 		if err != nil {
 			index = 0
-			if p.failing(ctx, &p.watchErr, err) {
+			if p.record(ctx, &p.watchErr, err) {
 				p.opts.Log.Warn("entries cannot be read from Consul", "service", p.opts.Service, "error", err)
 			}
-			again.wait(ctx)
+			backoff.Sleep(ctx)
 			continue
 		}
-		again.reset()
-		if p.mended(&p.watchErr) {
+		backoff.Reset()
+		if p.record(ctx, &p.watchErr, nil) {
 			p.opts.Log.Info("entries are read from Consul again", "service", p.opts.Service)
 		}
-		// One that went back is of servers that were restored: nothing may be
-		// waited for at the old one.
+		// The index goes backwards when the servers are restored from a snapshot.
 		if reached < index {
 			reached = 0
 		}
 		index = reached
-		w.take(found, asked)
-		pause(ctx, watchPause)
+		w.handle(found, asked)
+		wait.Sleep(ctx, watchPause)
 	}
 }
 
-// ask returns what a leader, which proves to its quorum that it is one, holds
-// once it is past index or the wait is over.
-func (p *Publisher) ask(ctx context.Context, index uint64) ([]held, uint64, error) {
+// query does a consistent blocking read of the service, and returns the new index.
+func (p *Publisher) query(ctx context.Context, index uint64) ([]serviceHealth, uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
 	options := &api.QueryOptions{
 		RequireConsistent: true, WaitIndex: index, WaitTime: watchWait,
-		// An agent of version 1.10 or newer answers questions that wait from a
-		// copy of its own, whatever consistency they ask for, but not those
-		// for an order by distance.
+		// Since version 1.10, agents answer blocking queries from a local copy and ignore the
+		// requested consistency, unless the query sorts by distance.
 		Near: "_agent",
 	}
-	var found []held
+	var found []serviceHealth
 	meta, err := p.client.Raw().Query("/v1/health/service/"+p.opts.Service, &found, options.WithContext(ctx))
 	if err == nil && !meta.KnownLeader {
 		err = errNoLeader
@@ -85,71 +79,71 @@ func (p *Publisher) ask(ctx context.Context, index uint64) ([]held, uint64, erro
 	return found, meta.LastIndex, nil
 }
 
-// watcher judges what is read. It belongs to the goroutine of watch.
+// watcher checks the results of queries. Only the goroutine of watch uses it.
 type watcher struct {
 	publisher *Publisher
-	said      map[string]struct{} // what was wrong in the last answer
-	patience  time.Duration
-	corrected bool // since what was published was last found
+	logged    map[string]struct{} // the rejections of the last result
+	grace     time.Duration
+	corrected bool // since the published entry was last seen
 }
 
-// take gives an answer to a question asked then.
-func (w *watcher) take(found []held, asked time.Time) {
+// handle turns the result of a query that was sent at asked into the current view.
+func (w *watcher) handle(found []serviceHealth, asked time.Time) {
 	p := w.publisher
-	entries, refused := decode(p.opts.Service, found)
-	w.complain(refused)
+	entries, rejected := decode(p.opts.Service, found)
+	w.logRejected(rejected)
 	w.verify(found, asked)
 	view := View{Entries: entries, Confirmed: asked}
 	p.mu.Lock()
 	p.view = view
 	p.mu.Unlock()
-	p.opts.OnView(view)
+	if p.opts.OnView != nil {
+		p.opts.OnView(view)
+	}
 }
 
-// complain counts what it has not said of the last answer, and logs it in one
-// line: a stranger may have written a thousand of them.
-func (w *watcher) complain(refused []refusal) {
-	said := w.said
-	w.said = make(map[string]struct{}, len(refused))
-	var fresh []refusal
-	for _, r := range refused {
+// logRejected counts new rejections and logs them in one line, since there may be a thousand.
+func (w *watcher) logRejected(rejected []rejection) {
+	before := w.logged
+	w.logged = make(map[string]struct{}, len(rejected))
+	var fresh []rejection
+	for _, r := range rejected {
 		text := r.where + r.err.Error()
-		if _, old := said[text]; !old {
+		if _, old := before[text]; !old {
 			fresh = append(fresh, r)
 		}
-		w.said[text] = struct{}{}
+		w.logged[text] = struct{}{}
 	}
 	if len(fresh) == 0 {
 		return
 	}
-	w.publisher.counters.refused.Add(uint64(len(fresh)))
-	w.publisher.opts.Log.Warn("Consul holds entries that are not believed",
+	w.publisher.counters.rejected.Add(uint64(len(fresh)))
+	w.publisher.opts.Log.Warn("ignoring invalid entries in Consul",
 		"count", len(fresh), "example", fresh[0].where, "error", fresh[0].err)
 }
 
-// verify has the entry published again when Consul, asked then, holds another:
-// somebody else wrote it.
-func (w *watcher) verify(found []held, asked time.Time) {
+// verify triggers a new registration if somebody has changed or removed this edge's entry.
+func (w *watcher) verify(found []serviceHealth, asked time.Time) {
 	p := w.publisher
 	published := p.published.Load()
 	if published == nil {
 		return
 	}
 	for i := range found {
-		if found[i].Service.ID == p.id && p.opts.holds(&found[i], published) {
-			w.patience, w.corrected = patienceMin, false
+		if found[i].Service.ID == p.id && p.opts.matches(&found[i], published) {
+			w.grace, w.corrected = minGrace, false
 			return
 		}
 	}
-	if asked.Sub(published.changed) < w.patience {
+	if asked.Sub(published.changed) < w.grace {
 		return // it may be on its way
 	}
 	p.counters.corrections.Add(1)
 	if !w.corrected {
-		p.opts.Log.Warn("Consul holds another entry than was published, which is published again", "service", p.id)
+		p.opts.Log.Warn("entry in Consul differs from the published one, publishing it again", "service", p.id)
 	}
 	w.corrected = true
-	w.patience = min(2*w.patience, patienceMax)
-	p.wrong.Store(true)
-	p.wake()
+	w.grace = min(2*w.grace, maxGrace)
+	p.tampered.Store(true)
+	wait.Wake(p.changed)
 }

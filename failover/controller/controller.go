@@ -21,6 +21,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/gossip"
 	"github.com/grayfed/grayfed/federation/members"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // leaveTimeout is how long a stopping edge waits for confirmation that it is out of service.
@@ -123,14 +124,7 @@ func New(opts Options) (c *Controller, err error) {
 func (c *Controller) Snapshot() *Snapshot { return c.snapshot.Load() }
 
 // Notify signals that there is news about other edges. It does not block.
-func (c *Controller) Notify() { signal(c.changed) }
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // a signal is pending
-	}
-}
+func (c *Controller) Notify() { wait.Wake(c.changed) }
 
 func isClosed(c <-chan struct{}) bool {
 	select {
@@ -288,7 +282,7 @@ func (c *Controller) decide() {
 	c.answer(next)
 	reweighted := d.InService && d.Weight != before.Weight
 	if reweighted || d.State != before.State {
-		signal(c.opts.Announce)
+		wait.Wake(c.opts.Announce)
 	}
 	if transition || reweighted {
 		c.report(*d)

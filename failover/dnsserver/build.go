@@ -14,10 +14,9 @@ import (
 )
 
 const (
-	// nsTTL, in seconds, is that of NS records: configuration, and asked for
-	// again at the parent whenever it has run out.
+	// nsTTL is the TTL of NS records in seconds. They change only with the configuration.
 	nsTTL = 300
-	// maxEntries and maxAddresses bound what is taken of others' words.
+	// maxEntries and maxAddresses limit the data from other edges.
 	maxEntries   = 1024
 	maxAddresses = 8
 )
@@ -37,26 +36,25 @@ var families = [2]kind{kindA, kindAAAA}
 // builder packs a zone.
 type builder struct {
 	opts    *Options
-	kept    time.Duration // the answers' time to live
+	ttl     uint32 // seconds
 	zone    *zone
 	entries []entry
-	// soas are those of the domain and of the gateway.
+	// soas are the SOA records of the domain and of the gateway name.
 	soas [2]*packed
 	// buffer is as long as the longest message.
 	buffer []byte
 }
 
-// newZone packs the answers for shares, so that answering only picks and
-// copies. What no client could use of a share is left out.
+// newZone packs all answers in advance, so that a query only picks and copies one.
 func newZone(opts *Options, shares []failover.Share, ttl time.Duration) *zone {
-	b := &builder{opts: opts, kept: ttl, zone: &zone{names: make(map[string]*node)}, buffer: make([]byte, maxTCP)}
+	b := &builder{opts: opts, ttl: uint32(ttl / time.Second), zone: &zone{names: make(map[string]*node)}, buffer: make([]byte, maxTCP)}
 	b.entries = b.usable(shares)
 	b.zone.entries = len(b.entries)
 	for i, name := range []string{opts.Domain, opts.gateway()} {
 		b.apex(i, name)
 	}
 	gateway := b.node(opts.gateway())
-	gateway.moving = true
+	gateway.dynamic = true
 	for family := range families {
 		b.weighted(gateway, family)
 	}
@@ -75,7 +73,7 @@ func newZone(opts *Options, shares []failover.Share, ttl time.Duration) *zone {
 	return b.zone
 }
 
-// usable takes the shares that have an address, each edge once.
+// usable returns the shares that have a reachable address, each edge once.
 func (b *builder) usable(shares []failover.Share) []entry {
 	var entries []entry
 	seen := make(map[string]bool, len(shares))
@@ -84,7 +82,7 @@ func (b *builder) usable(shares []failover.Share) []entry {
 		e := entry{
 			host:   under(label(share.Edge), b.opts.gateway()),
 			port:   share.Port,
-			weight: uint16(min(max(1, share.Weight), failover.MaxWeight)),
+			weight: uint16(failover.ClampWeight(share.Weight)),
 		}
 		for _, address := range share.Addresses[:min(len(share.Addresses), maxAddresses)] {
 			address = address.Unmap()
@@ -106,24 +104,21 @@ func (b *builder) usable(shares []failover.Share) []entry {
 	return entries
 }
 
-// label is an edge's id as a name of one label, by the id alone: the servers
-// of all edges must agree on it.
+// label returns an edge's DNS label. It depends only on the id, so that all servers agree.
 func label(edge string) string {
-	if hostLabel(edge) {
+	if isHostLabel(edge) {
 		return edge
 	}
 	sum := sha256.Sum256([]byte(edge))
 	return "edge-" + hex.EncodeToString(sum[:8])
 }
 
-func (b *builder) ttl() uint32 { return uint32(b.kept / time.Second) }
-
 func header(name string, kind uint16, ttl uint32) wire.RR_Header {
 	return wire.RR_Header{Name: name, Rrtype: kind, Class: wire.ClassINET, Ttl: ttl}
 }
 
-// node returns a name's node, new if need be, as those of the names between it
-// and the domain: a name with others below it exists (RFC 8020).
+// node returns a name's node. It creates the node and its missing ancestors, because a name with
+// descendants exists (RFC 8020).
 func (b *builder) node(name string) *node {
 	end, _ := wire.PackDomainName(name, b.buffer, 0, nil, false)
 	key := string(b.buffer[:end])
@@ -142,23 +137,23 @@ func (b *builder) node(name string) *node {
 	return n
 }
 
-// apex makes the top of a zone: SOA and NS.
+// apex adds the SOA and NS records of a zone.
 func (b *builder) apex(i int, name string) {
 	soa := &wire.SOA{
-		Hdr:     header(name, wire.TypeSOA, b.ttl()),
+		Hdr:     header(name, wire.TypeSOA, b.ttl),
 		Ns:      b.opts.Nameservers[0],
 		Mbox:    under("hostmaster", b.opts.Domain),
 		Serial:  1, // nothing transfers the zone
 		Refresh: 3600,
 		Retry:   600,
 		Expire:  86400,
-		Minttl:  b.ttl(), // of absences: RFC 2308, 5
+		Minttl:  b.ttl, // for negative answers: RFC 2308, 5
 	}
-	// It goes with any question, so that nothing in it may point to one.
+	// It is sent with any question, so it must have no compression pointer into the question.
 	b.soas[i] = b.pack("", nil, []wire.RR{soa}, nil)
 	top := b.node(name)
 	top.soa = b.soas[i]
-	top.sets[kindSOA] = only(b.pack(name, []wire.RR{soa}, nil, nil))
+	top.sets[kindSOA] = single(b.pack(name, []wire.RR{soa}, nil, nil))
 	var servers []wire.RR
 	var glue [][]wire.RR
 	for _, server := range b.opts.Nameservers {
@@ -169,11 +164,11 @@ func (b *builder) apex(i int, name string) {
 			}
 		}
 	}
-	top.sets[kindNS] = only(b.pack(name, servers, nil, glue))
+	top.sets[kindNS] = single(b.pack(name, servers, nil, glue))
 }
 
-// weighted lets a name have the addresses of one entry at a time. Within it
-// the order turns, because clients tend to take the first.
+// weighted makes a name answer with the addresses of one entry, picked by weight. Their order
+// rotates, because clients tend to use the first.
 func (b *builder) weighted(n *node, family int) {
 	var c choices
 	var sum uint64
@@ -182,83 +177,81 @@ func (b *builder) weighted(n *node, family int) {
 		if len(records) == 0 {
 			continue
 		}
-		var turns []packed
+		var rotations []packed
 		for turn := range records {
-			turned := slices.Concat(records[turn:], records[:turn])
-			turns = append(turns, *b.pack(b.opts.gateway(), turned, nil, nil))
+			rotated := slices.Concat(records[turn:], records[:turn])
+			rotations = append(rotations, *b.pack(b.opts.gateway(), rotated, nil, nil))
 		}
 		sum += uint64(b.entries[i].weight)
 		c.upTo = append(c.upTo, sum)
-		c.options = append(c.options, turns)
+		c.options = append(c.options, rotations)
 	}
 	if sum > 0 {
 		n.sets[families[family]] = &c
 	}
 }
 
-// addresses lets a name have those of entries, all at once.
+// addresses makes a name answer with the addresses of all entries.
 func (b *builder) addresses(name string, entries []entry) {
 	n := b.node(name)
-	n.moving = true
+	n.dynamic = true
 	for family, kind := range families {
 		if records := b.records(name, family, entries); len(records) > 0 {
-			n.sets[kind] = only(b.pack(name, records, nil, nil))
+			n.sets[kind] = single(b.pack(name, records, nil, nil))
 		}
 	}
 }
 
-// services lists all entries that have a port, with their addresses beside
-// them (RFC 2782).
+// services adds an SRV record for each entry with a port, and its addresses (RFC 2782).
 func (b *builder) services(service string) {
 	name := under(service, under("_tcp", b.opts.gateway()))
 	n := b.node(name)
-	n.moving = true
+	n.dynamic = true
 	var records []wire.RR
-	var beside [][]wire.RR
+	var additional [][]wire.RR
 	for i := range b.entries {
 		e := &b.entries[i]
 		if e.port == 0 {
 			continue
 		}
 		records = append(records, &wire.SRV{
-			Hdr:    header(name, wire.TypeSRV, b.ttl()),
+			Hdr:    header(name, wire.TypeSRV, b.ttl),
 			Weight: e.weight,
 			Port:   e.port,
 			Target: e.host,
 		})
 		for family := range families {
-			beside = append(beside, b.records(e.host, family, b.entries[i:i+1]))
+			additional = append(additional, b.records(e.host, family, b.entries[i:i+1]))
 		}
 	}
 	if len(records) > 0 {
-		n.sets[kindSRV] = only(b.pack(name, records, nil, beside))
+		n.sets[kindSRV] = single(b.pack(name, records, nil, additional))
 	}
 }
 
-// records are the addresses of entries in one family, under a name.
+// records returns the address records of entries in one family.
 func (b *builder) records(name string, family int, entries []entry) []wire.RR {
 	var records []wire.RR
 	for i := range entries {
 		for _, address := range entries[i].addresses[family] {
 			if address.Is4() {
-				records = append(records, &wire.A{Hdr: header(name, wire.TypeA, b.ttl()), A: address.AsSlice()})
+				records = append(records, &wire.A{Hdr: header(name, wire.TypeA, b.ttl), A: address.AsSlice()})
 			} else {
-				records = append(records, &wire.AAAA{Hdr: header(name, wire.TypeAAAA, b.ttl()), AAAA: address.AsSlice()})
+				records = append(records, &wire.AAAA{Hdr: header(name, wire.TypeAAAA, b.ttl), AAAA: address.AsSlice()})
 			}
 		}
 	}
 	return records
 }
 
-func only(p *packed) *choices {
+func single(p *packed) *choices {
 	return &choices{upTo: []uint64{1}, options: [][]packed{{*p}}}
 }
 
-// pack packs the records that follow the question for a name ("": any); what
-// does not fit into the longest message is left out. Additional records are
-// only worth having by whole sets.
+// pack packs the records that follow the question for name, or any question if name is empty. It
+// omits what exceeds the longest message. Additional records are kept or omitted as whole sets.
 func (b *builder) pack(name string, answers, authority []wire.RR, additional [][]wire.RR) *packed {
-	var names map[string]int // where names are that others may point to
+	var names map[string]int // offsets for compression pointers
 	start := headerSize
 	if name != "" {
 		names = make(map[string]int)

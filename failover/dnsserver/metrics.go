@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// code is what an answer says of itself.
+// code is the response code of an answer.
 type code uint8
 
 const (
@@ -37,7 +37,7 @@ var codes = [numCodes]struct {
 	codeBadVersion:     {"BADVERS", wire.RcodeBadVers},
 }
 
-// drop is why something got no answer.
+// drop is the reason why a message got no answer.
 type drop uint8
 
 const (
@@ -57,7 +57,7 @@ var dropLabels = [drops]string{
 	dropResponse:   "response",    // it is an answer itself
 	dropLong:       "long",        // by TCP, longer than any question
 	dropSlow:       "slow",        // by TCP, not all of it came in time
-	dropConnection: "connections", // ended for another, as there were too many by TCP
+	dropConnection: "connections", // evicted at the limit of TCP connections
 	dropRead:       "read",        // the system failed to receive
 	dropWrite:      "write",       // the system failed to send
 }
@@ -76,20 +76,12 @@ type metrics struct {
 	open      atomic.Int64 // connections
 }
 
-func newMetrics(reg prometheus.Registerer) (*metrics, error) {
-	m := &metrics{}
-	if reg == nil {
-		return m, nil
-	}
-	var collectors []prometheus.Collector
+func (m *metrics) collect(ch chan<- prometheus.Metric) {
 	counter := func(name, help string, labels prometheus.Labels, v *atomic.Uint64) {
-		collectors = append(collectors, prometheus.NewCounterFunc(
-			prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels},
-			func() float64 { return float64(v.Load()) }))
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.CounterValue, float64(v.Load()))
 	}
 	gauge := func(name, help string, v *atomic.Int64) {
-		collectors = append(collectors, prometheus.NewGaugeFunc(
-			prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(v.Load()) }))
+		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, nil), prometheus.GaugeValue, float64(v.Load()))
 	}
 	for k := range kinds {
 		for c := codeNone + 1; c < numCodes; c++ {
@@ -104,12 +96,6 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	counter("grayfed_dns_server_truncated_total", "DNS answers by UDP that did not fit.", nil, &m.truncated)
 	gauge("grayfed_dns_server_entries", "Edges that DNS answers with.", &m.entries)
 	gauge("grayfed_dns_server_connections", "Open connections of DNS clients.", &m.open)
-	for _, c := range collectors {
-		if err := reg.Register(c); err != nil {
-			return nil, err
-		}
-	}
-	return m, nil
 }
 
 func (m *metrics) answered(k kind, c code, truncated bool) {

@@ -1,11 +1,9 @@
 package dnsserver
 
 import (
-	"errors"
-	"fmt"
+	"cmp"
 	"log/slog"
 	"math/rand/v2"
-	"net/netip"
 	"strings"
 	"time"
 
@@ -15,36 +13,26 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-const (
-	maxTTL         = time.Hour
-	maxDomain      = 160 // bytes with the final dot: the names below it fit into 255
-	maxNameservers = 13  // with their addresses in 512 bytes, as the root's
-)
-
-// Options configure a [Server].
+// Options configure a [Server]. Package config validates the settings among them.
 type Options struct {
-	// Address is "ip:port" to answer on, UDP and TCP; port 0 lets the system
-	// choose.
+	// Address is the ip:port for UDP and TCP. Port 0 picks a free one.
 	Address string
-	// Domain is the zone, with or without the final dot, like "example.com".
+	// Domain is the zone, such as "example.com", of at most 159 bytes. The final dot is optional.
 	Domain string
-	// TTL is how long resolvers may keep an answer or an absence, in whole
-	// seconds, 0 to 1 h. 0 is taken as such: nothing is kept.
+	// TTL is how long resolvers may cache an answer, in whole seconds. 0 disables caching.
 	TTL time.Duration
-	// Nameservers are the names in the NS records, at most 13, none at or
-	// below gateway.<domain>. Empty: ns.<domain>.
+	// Nameservers are up to 13 names for NS records, outside gateway.<domain>. Defaults to
+	// ns.<domain>.
 	Nameservers []string
-	// HTTPS says that the entries' ports speak TLS: they are listed at
-	// _https._tcp as well.
+	// HTTPS also lists the entries under _https._tcp.
 	HTTPS bool
-	// Rand gives uniform numbers and is called by many goroutines at once;
-	// nil: math/rand/v2.
+	// Rand must be uniform and safe for concurrent use. Defaults to math/rand/v2.
 	Rand func() uint64
 	Log  *slog.Logger
 	// OnPanic gets the panics of queries. A UDP query gets no answer then, and a TCP
 	// connection is closed.
 	OnPanic guard.Handler
-	// Registerer takes the metrics; nil: none are published.
+	// Registerer is optional, as is Log.
 	Registerer prometheus.Registerer
 }
 
@@ -61,59 +49,16 @@ func (o Options) withDefaults() Options {
 	if o.Rand == nil {
 		o.Rand = rand.Uint64
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return o
 }
 
-// validate checks options that have their defaults.
-func (o *Options) validate() error {
-	var errs []error
-	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if _, err := netip.ParseAddrPort(o.Address); err != nil {
-		refuse("dns address: %q is not ip:port", o.Address)
-	}
-	if !hostName(o.Domain) || len(o.Domain) > maxDomain {
-		refuse("dns domain: %q is not a domain name of at most %d bytes", o.Domain, maxDomain)
-	}
-	if o.TTL < 0 || o.TTL > maxTTL || o.TTL%time.Second != 0 {
-		refuse("dns ttl: %s, allowed 0 to %s in whole seconds", o.TTL, maxTTL)
-	}
-	if len(o.Nameservers) > maxNameservers {
-		refuse("dns nameservers: %d, allowed %d", len(o.Nameservers), maxNameservers)
-	}
-	for _, name := range o.Nameservers {
-		if !hostName(name) {
-			refuse("dns nameservers: %q is not a host name", name)
-		} else if wire.IsSubDomain(o.gateway(), name) {
-			refuse("dns nameservers: %q is at or below %s, whose addresses are the edges'", name, o.gateway())
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// gateway is the name that clients ask for.
+// gateway returns the name that clients ask for.
 func (o *Options) gateway() string { return under("gateway", o.Domain) }
 
 func under(label, name string) string { return label + "." + name }
 
-// hostName reports whether a lower-case name with a final dot can be a host's:
-// labels of letters, digits and hyphens (RFC 1123, 2.1), 253 bytes.
-func hostName(name string) bool {
-	name = strings.TrimSuffix(name, ".")
-	if len(name) > 253 {
-		return false
-	}
-	for label := range strings.SplitSeq(name, ".") {
-		if !hostLabel(label) {
-			return false
-		}
-	}
-	return true
-}
-
-func hostLabel(label string) bool {
+func isHostLabel(label string) bool {
 	if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
 		return false
 	}

@@ -20,9 +20,8 @@ const (
 	ednsDO = 1 << 15
 )
 
-// query is what a stranger asks, as far as it concerns the answer. It is
-// parsed in place and by hand: unpacking into records alone costs three times as
-// much as the whole answer.
+// query holds the parts of an untrusted message that the answer depends on. It is parsed in place,
+// because unpacking it into records costs three times as much as answering.
 type query struct {
 	id, flags uint16
 	question  []byte // name, type and class as they came; nil when unreadable
@@ -34,15 +33,14 @@ type query struct {
 	edns    bool
 	do      bool
 	version uint8
-	size    int // bytes that the client takes by UDP
+	size    int // the client's UDP payload size
 }
 
-// key is the name on the wire in lower case.
+// key returns the name in wire format and lower case.
 func (q *query) key() []byte { return q.name[:q.length] }
 
-// parse reads a message. It says codeNone when there is a question to answer,
-// else the code to answer with; a drop when nothing may be answered at all:
-// answers to answers would never end.
+// parse returns codeNone for a valid question, or else the error code to answer with. It returns a
+// drop for messages that must not be answered: answering responses could cause a loop.
 func (q *query) parse(msg []byte) (code, drop) {
 	if len(msg) < headerSize {
 		return codeNone, dropShort
@@ -55,7 +53,7 @@ func (q *query) parse(msg []byte) (code, drop) {
 	if q.flags&maskOpcode != wire.OpcodeQuery {
 		return codeNotImplemented, dropNone
 	}
-	// One question, no more and no less: RFC 9619.
+	// RFC 9619 requires exactly one question.
 	if binary.BigEndian.Uint16(msg[4:]) != 1 {
 		return codeFormatError, dropNone
 	}
@@ -73,8 +71,8 @@ func (q *query) parse(msg []byte) (code, drop) {
 	return codeNone, dropNone
 }
 
-// readName takes the question's name and returns where it ends; 0: it is not
-// one. A pointer cannot be in it: there is no name before it to point to.
+// readName reads the question's name and returns its end, or 0 if it is invalid. As the first name
+// of a message, it cannot contain a pointer.
 func (q *query) readName(msg []byte) int {
 	at := headerSize
 	for {
@@ -102,8 +100,7 @@ func (q *query) readName(msg []byte) int {
 	return at
 }
 
-// readRecords walks what follows the question, takes the OPT record out of it
-// and reports whether all of it is readable.
+// readRecords reads the OPT record and reports whether all records are well-formed.
 func (q *query) readRecords(msg []byte, at int) bool {
 	before := int(binary.BigEndian.Uint16(msg[6:])) + int(binary.BigEndian.Uint16(msg[8:]))
 	for i := range before + int(binary.BigEndian.Uint16(msg[10:])) {
@@ -122,7 +119,7 @@ func (q *query) readRecords(msg []byte, at int) bool {
 		if i < before || binary.BigEndian.Uint16(head) != wire.TypeOPT {
 			continue
 		}
-		// One of them, at the root, of well-formed options: RFC 6891, 6.1.
+		// RFC 6891, 6.1 requires a single OPT record, at the root.
 		if q.edns || msg[owner] != 0 || !validOptions(data) {
 			return false
 		}
@@ -134,8 +131,7 @@ func (q *query) readRecords(msg []byte, at int) bool {
 	return true
 }
 
-// skipName returns where a name ends that may end in a pointer; 0: it is not
-// one. Nobody wants to know where it points.
+// skipName returns the end of a name, or 0 if it is invalid. It does not follow pointers.
 func skipName(msg []byte, at int) int {
 	for at < len(msg) {
 		switch size := int(msg[at]); {

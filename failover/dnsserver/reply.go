@@ -7,22 +7,19 @@ import (
 )
 
 const (
-	// maxUDP is what goes through today's networks in one piece:
-	// https://www.dnsflagday.net/2020/
+	// maxUDP avoids fragmentation: https://www.dnsflagday.net/2020/
 	maxUDP = 1232
-	minUDP = 512 // every client takes that (RFC 1035, 4.2.1)
+	minUDP = 512 // every client accepts this (RFC 1035, 4.2.1)
 	maxTCP = 65535
 )
 
-// answer is what is said to a question, before it is known how much of it
-// fits.
+// answer is a response before truncation.
 type answer struct {
 	code    code
 	records *packed // nil: none
 }
 
-// reply appends the answer to msg, which came by UDP or by TCP, to out; nil:
-// nothing is said.
+// reply appends the response to msg to out. It returns nil if msg is dropped.
 func (s *Server) reply(out, msg []byte, udp bool) []byte {
 	var q query
 	code, drop := q.parse(msg)
@@ -45,9 +42,8 @@ func (s *Server) reply(out, msg []byte, udp bool) []byte {
 	return out
 }
 
-// write appends an answer of at most limit bytes to out and says whether
-// something that belongs into it was left out. The question is repeated letter
-// by letter, because resolvers recognise their own by its capitals.
+// write appends a response of at most limit bytes to out. It copies the question exactly, because
+// resolvers check its letter case.
 func (q *query) write(out []byte, a answer, limit int) (_ []byte, truncated bool) {
 	var counts [4]int // question, answer, authority, additional
 	room := limit - headerSize - len(q.question)

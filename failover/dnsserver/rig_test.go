@@ -55,10 +55,7 @@ func options() Options {
 // quiet is a server without sockets.
 func quiet(t testing.TB, opts Options, shares ...failover.Share) *Server {
 	t.Helper()
-	s, err := newServer(opts)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := newServer(opts)
 	s.Set(shares)
 	return s
 }

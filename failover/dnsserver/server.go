@@ -11,15 +11,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/grayfed/grayfed/failover"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const (
-	// maxQuery is the longest message that is read: a name has 255 bytes and
-	// options of EDNS some hundreds.
+	// maxQuery is the longest accepted message. A name has up to 255 bytes, EDNS options a few
+	// hundred.
 	maxQuery = 4096
-	// pause is how long receiving rests after the system refused it.
-	pause = 20 * time.Millisecond
+	// retryDelay is the pause after a failed read or accept.
+	retryDelay = 20 * time.Millisecond
 )
 
 // Server answers on one port, UDP and TCP.
@@ -32,38 +35,33 @@ type Server struct {
 	connections *connections
 }
 
-// New binds the address; queries wait in the system's buffers until Run. Until
-// Set they are answered SERVFAIL.
+// New binds the address. Queries wait in the kernel until Run, and get SERVFAIL until Set.
 func New(ctx context.Context, opts Options) (*Server, error) {
-	s, err := newServer(opts)
-	if err != nil {
-		return nil, err
-	}
+	s := newServer(opts)
 	if err := s.bind(ctx); err != nil {
 		return nil, fmt.Errorf("open dns on %s: %w", opts.Address, err)
 	}
-	// Last, so that a server that was not made leaves no metrics behind.
-	if s.metrics, err = newMetrics(opts.Registerer); err != nil {
-		return nil, errors.Join(fmt.Errorf("register dns metrics: %w", err), s.Close())
+	if opts.Registerer != nil {
+		if err := opts.Registerer.Register(prometheus.CollectorFunc(s.metrics.collect)); err != nil {
+			return nil, errors.Join(fmt.Errorf("register dns metrics: %w", err), s.Close())
+		}
 	}
 	return s, nil
 }
 
-// newServer returns one that answers and does not listen.
-func newServer(opts Options) (*Server, error) {
-	opts = opts.withDefaults()
-	if err := opts.validate(); err != nil {
-		return nil, err
-	}
-	s := &Server{opts: opts, metrics: &metrics{}, connections: newConnections()}
+// newServer returns a server without sockets.
+func newServer(opts Options) *Server {
+	s := &Server{opts: opts.withDefaults(), metrics: &metrics{}, connections: newConnections()}
 	s.zone.Store(newZone(&s.opts, nil, opts.TTL))
-	return s, nil
+	return s
 }
 
-// bind takes the same port for both. With port 0 the system chooses one that
-// is free for one of them, so that the other may have to try again.
+// bind binds TCP and UDP to the same port. With port 0 it retries if that UDP port is in use.
 func (s *Server) bind(ctx context.Context) error {
-	address := netip.MustParseAddrPort(s.opts.Address) // validate saw to it
+	address, err := netip.ParseAddrPort(s.opts.Address)
+	if err != nil {
+		return err
+	}
 	var config net.ListenConfig
 	for attempt := 1; ; attempt++ {
 		listener, err := config.Listen(ctx, "tcp", address.String())
@@ -83,20 +81,17 @@ func (s *Server) bind(ctx context.Context) error {
 	}
 }
 
-// Address is where it listens, with the port that the system chose.
+// Address returns the bound address.
 func (s *Server) Address() net.Addr { return s.udp.LocalAddr() }
 
 // TTL returns the configured time to live of answers.
 func (s *Server) TTL() time.Duration { return s.opts.TTL }
 
-// Set swaps what is answered; each answer is wholly of before or of after. Of
-// a share that no client could use, or an edge's second one, nothing is
-// answered; weights are taken within 1 to [failover.MaxWeight]. No shares:
-// SERVFAIL. It may be called before and while Run runs.
+// Set replaces the answers atomically, at any time. It ignores shares without a usable address and
+// duplicate edges, and clamps weights. Without shares, queries get SERVFAIL.
 func (s *Server) Set(shares []failover.Share) { s.set(shares, s.opts.TTL) }
 
-// SetLastResort is [Server.Set] of shares that may not be good for the next
-// second: their time to live is 0, so that what follows is seen at once.
+// SetLastResort is like [Server.Set] with a TTL of 0, so that the next change is seen at once.
 func (s *Server) SetLastResort(shares []failover.Share) { s.set(shares, 0) }
 
 func (s *Server) set(shares []failover.Share, ttl time.Duration) {
@@ -105,14 +100,13 @@ func (s *Server) set(shares []failover.Share, ttl time.Duration) {
 	s.metrics.entries.Store(int64(next.entries))
 	switch {
 	case before.entries > 0 && next.entries == 0:
-		s.opts.Log.Error("dns knows no edge and fails queries", "domain", s.opts.Domain)
+		s.opts.Log.Error("DNS server knows no edge, answering SERVFAIL", "domain", s.opts.Domain)
 	case before.entries == 0 && next.entries > 0:
-		s.opts.Log.Info("dns answers", "domain", s.opts.Domain, "edges", next.entries)
+		s.opts.Log.Info("DNS server is answering", "domain", s.opts.Domain, "edges", next.entries)
 	}
 }
 
-// Run answers until ctx ends. It closes the sockets and returns nil when all
-// it started has ended. A server runs once.
+// Run answers until ctx ends, then closes the sockets and waits for its goroutines. Call it once.
 func (s *Server) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) { // one reads while others answer
@@ -134,13 +128,11 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// rest waits a moment after an error that may pass, and reports whether ctx
-// goes on.
-func rest(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
+// retryAfter counts a failed read or accept, pauses, and reports whether to try again.
+func (s *Server) retryAfter(ctx context.Context, err error) bool {
+	if errors.Is(err, net.ErrClosed) {
 		return false
-	case <-time.After(pause):
-		return true
 	}
+	s.metrics.dropped(dropRead)
+	return wait.Sleep(ctx, retryDelay)
 }

@@ -107,30 +107,6 @@ func TestOptions(t *testing.T) {
 	if _, err := New(t.Context(), o); err == nil {
 		t.Error("two servers in one registry")
 	}
-	for name, change := range map[string]func(*Options){
-		"address: \"localhost:53\"": func(o *Options) { o.Address = "localhost:53" },
-		"address: \"\"":             func(o *Options) { o.Address = "" },
-		"domain: \".\"":             func(o *Options) { o.Domain = "" },
-		"domain: \"a..b.\"":         func(o *Options) { o.Domain = "a..b" },
-		"domain: \"a b.\"":          func(o *Options) { o.Domain = "a b" },
-		"domain: \"" + strings.Repeat("a.", 81) + "\"": func(o *Options) { o.Domain = strings.Repeat("a.", 81) },
-		"ttl: -1s":                               func(o *Options) { o.TTL = -time.Second },
-		"ttl: 1.5s":                              func(o *Options) { o.TTL = 1500 * time.Millisecond },
-		"ttl: 1h0m1s":                            func(o *Options) { o.TTL = time.Hour + time.Second },
-		"nameservers: 14":                        func(o *Options) { o.Nameservers = make([]string, 14) },
-		"nameservers: \"-.\"":                    func(o *Options) { o.Nameservers = []string{"-"} },
-		"nameservers: \"gateway.example.test.\"": func(o *Options) { o.Nameservers = []string{"gateway.Example.test"} },
-		"nameservers: \"x.gateway.example.test.\"": func(o *Options) { o.Nameservers = []string{"x.gateway.example.test"} },
-	} {
-		o := options()
-		change(&o)
-		if s, err := New(t.Context(), o); err == nil {
-			_ = s.Close()
-			t.Errorf("%s is taken", name)
-		} else if !strings.Contains(err.Error(), "dns "+name) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
 	// The longest names that are allowed can be answered.
 	o = options()
 	o.Domain = strings.Repeat("a.", 49) + strings.Repeat("b", 61)

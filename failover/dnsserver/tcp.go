@@ -8,18 +8,18 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/grayfed/grayfed/federation/clients"
 )
 
-// Bounds of what clients can hold by TCP (RFC 7766, 6.2.2 and 6.2.3). One may
-// be slow or idle, many may be hostile: UDP goes on beside them.
+// Limits for slow, idle and hostile TCP clients (RFC 7766, 6.2.2 and 6.2.3). UDP is not affected.
 const (
 	maxConnections = 256
 	maxPerClient   = 16              // of one address
-	patience       = 5 * time.Second // for a question to come as a whole and its answer to be taken
+	queryTimeout   = 5 * time.Second // to read a query and write its response
 	maxLifetime    = 30 * time.Second
 )
 
@@ -29,11 +29,7 @@ func (s *Server) serveTCP(ctx context.Context) {
 	for {
 		conn, err := s.tcp.Accept()
 		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			s.metrics.dropped(dropRead)
-			if !rest(ctx) {
+			if !s.retryAfter(ctx, err) {
 				return
 			}
 			continue
@@ -42,20 +38,18 @@ func (s *Server) serveTCP(ctx context.Context) {
 	}
 }
 
-// serveConn answers one question after the other until the client ends, its time
-// is up or its place is needed. Questions that come at once are not answered side
-// by side, as RFC 7766 (6.2.1.1) has it for servers that ask others: an answer is
-// made in microseconds.
+// serveConn answers queries until the connection ends, times out or is evicted. An answer takes
+// microseconds, so pipelined queries need no concurrency (RFC 7766, 6.2.1.1).
 func (s *Server) serveConn(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
-	admitted, ended := s.connections.admit(conn)
+	admitted, evicted := s.connections.admit(conn)
 	if !admitted {
 		return
 	}
 	defer s.connections.leave(conn)
-	if ended != nil {
+	if evicted != nil {
 		s.metrics.dropped(dropConnection)
-		_ = ended.Close()
+		_ = evicted.Close()
 	}
 	s.metrics.open.Add(1)
 	defer s.metrics.open.Add(-1)
@@ -63,17 +57,13 @@ func (s *Server) serveConn(conn net.Conn) {
 	end := time.Now().Add(maxLifetime)
 	var in, out []byte
 	for {
-		deadline := time.Now().Add(patience)
-		if deadline.After(end) {
-			deadline = end
-		}
-		if err := conn.SetDeadline(deadline); err != nil {
+		if err := conn.SetDeadline(time.Now().Add(min(queryTimeout, time.Until(end)))); err != nil {
 			return
 		}
 		var size [2]byte
 		if begun, err := io.ReadFull(conn, size[:]); err != nil {
 			if begun > 0 {
-				s.gone(err)
+				s.countTimeout(err)
 			}
 			return
 		}
@@ -82,18 +72,14 @@ func (s *Server) serveConn(conn net.Conn) {
 			s.metrics.dropped(dropLong)
 			return
 		}
-		if cap(in) < n {
-			in = make([]byte, n)
-		}
+		in = slices.Grow(in, n)
 		if _, err := io.ReadFull(conn, in[:n]); err != nil {
-			s.gone(err)
+			s.countTimeout(err)
 			return
 		}
-		reply := s.reply(append(out[:0], 0, 0), in[:n], false)
-		if reply == nil { // no client of DNS
-			return
+		if out = s.reply(append(out[:0], 0, 0), in[:n], false); out == nil {
+			return // not a DNS client
 		}
-		out = reply
 		binary.BigEndian.PutUint16(out, uint16(len(out)-len(size)))
 		if _, err := conn.Write(out); err != nil {
 			s.metrics.dropped(dropWrite)
@@ -103,35 +89,34 @@ func (s *Server) serveConn(conn net.Conn) {
 	}
 }
 
-// gone counts a client that ran out of time in the middle of a question.
-func (s *Server) gone(err error) {
+// countTimeout counts a client that ran out of time in the middle of a question.
+func (s *Server) countTimeout(err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.metrics.dropped(dropSlow)
 	}
 }
 
-// connections are those that are open.
+// connections tracks the open TCP connections.
 type connections struct {
 	mu     sync.Mutex
-	open   map[net.Conn]*held // mu; nil once closed
-	counts *clients.Counts    // mu
+	open   map[net.Conn]*connState // mu; nil once closed
+	counts *clients.Counts         // mu
 }
 
-// held is an open connection.
-type held struct {
+// connState is an open connection.
+type connState struct {
 	client netip.Addr
 	used   time.Time // when it was opened or answered last
 }
 
 func newConnections() *connections {
-	return &connections{open: make(map[net.Conn]*held), counts: clients.New()}
+	return &connections{open: make(map[net.Conn]*connState), counts: clients.New()}
 }
 
-// admit takes a connection on and reports whether it did: always, unless all are
-// closed. Where there are too many, it ends one of the same client, else one of
-// those that have most: the one that has been idle for longest (RFC 7766, 6.2.3).
-// So whoever holds many connections stands in the way of nobody else.
-func (c *connections) admit(conn net.Conn) (admitted bool, ended net.Conn) {
+// admit adds a connection, unless the server is closed. At a limit it evicts the longest idle
+// connection (RFC 7766, 6.2.3) of the same client, or else of the clients that have the most. So
+// one client cannot lock out others.
+func (c *connections) admit(conn net.Conn) (admitted bool, evicted net.Conn) {
 	client := clientOf(conn)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,20 +125,19 @@ func (c *connections) admit(conn net.Conn) (admitted bool, ended net.Conn) {
 	}
 	switch {
 	case c.counts.Of(client) >= maxPerClient:
-		ended = c.idlest(func(h *held) bool { return h.client == client })
+		evicted = c.idlest(func(h *connState) bool { return h.client == client })
 	case len(c.open) >= maxConnections:
 		among, _ := c.counts.Largest(client)
-		ended = c.idlest(func(h *held) bool { return among(h.client) })
+		evicted = c.idlest(func(h *connState) bool { return among(h.client) })
 	}
-	c.remove(ended)
-	c.open[conn] = &held{client: client, used: time.Now()}
+	c.remove(evicted)
+	c.open[conn] = &connState{client: client, used: time.Now()}
 	c.counts.Add(client)
-	return true, ended
+	return true, evicted
 }
 
-// idlest returns the connection that was used longest ago, of those that fit. Held
-// under mu.
-func (c *connections) idlest(fits func(*held) bool) (idlest net.Conn) {
+// idlest returns the least recently used connection that fits. The caller holds mu.
+func (c *connections) idlest(fits func(*connState) bool) (idlest net.Conn) {
 	for conn, h := range c.open {
 		if fits(h) && (idlest == nil || h.used.Before(c.open[idlest].used)) {
 			idlest = conn
@@ -177,14 +161,12 @@ func (c *connections) leave(conn net.Conn) {
 	c.remove(conn)
 }
 
-// remove forgets a connection, if it is still there. Held under mu.
+// remove forgets a connection, if it is still tracked. The caller holds mu.
 func (c *connections) remove(conn net.Conn) {
-	h := c.open[conn]
-	if h == nil {
-		return
+	if h := c.open[conn]; h != nil {
+		delete(c.open, conn)
+		c.counts.Remove(h.client)
 	}
-	delete(c.open, conn)
-	c.counts.Remove(h.client)
 }
 
 // close ends all connections and admits no more.
@@ -197,8 +179,8 @@ func (c *connections) close() {
 	c.open = nil
 }
 
-// clientOf is whom a connection counts for.
+// clientOf returns the address that a connection counts against.
 func clientOf(conn net.Conn) netip.Addr {
-	from, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // it is one, unless the connection is closed
+	from, _ := netip.ParseAddrPort(conn.RemoteAddr().String()) // fails only for a closed connection
 	return from.Addr().Unmap().WithZone("")
 }

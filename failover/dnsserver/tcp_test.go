@@ -206,7 +206,7 @@ func TestSlowClientsRunOutOfTime(t *testing.T) {
 		want   time.Duration
 		slow   uint64
 	}{
-		"says nothing": {func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) }, patience, 0},
+		"says nothing": {func(conn net.Conn) { _, _ = conn.Read(make([]byte, 1)) }, queryTimeout, 0},
 		"one byte a second": {func(conn net.Conn) {
 			for _, b := range q {
 				if _, err := conn.Write([]byte{b}); err != nil {
@@ -214,8 +214,8 @@ func TestSlowClientsRunOutOfTime(t *testing.T) {
 				}
 				time.Sleep(time.Second)
 			}
-		}, patience, 1},
-		"takes no answer": {func(conn net.Conn) { _, _ = conn.Write(q); time.Sleep(time.Hour) }, patience, 0},
+		}, queryTimeout, 1},
+		"takes no answer": {func(conn net.Conn) { _, _ = conn.Write(q); time.Sleep(time.Hour) }, queryTimeout, 0},
 		"asks for ever": {func(conn net.Conn) {
 			for {
 				if _, err := conn.Write(q); err != nil {

@@ -10,8 +10,7 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// receiveBuffer is asked of the system, which may grant less: what comes while
-// all hands are full waits there.
+// receiveBuffer is the requested size of the socket buffer. The kernel may grant less.
 const receiveBuffer = 1 << 20
 
 func listenUDP(ctx context.Context, address netip.AddrPort) (*net.UDPConn, error) {
@@ -35,8 +34,7 @@ func listenUDP(ctx context.Context, address netip.AddrPort) (*net.UDPConn, error
 	return udp, nil
 }
 
-// serveUDP answers one message after the other, without a goroutine or memory
-// for each: a flood finds the system's buffer full and nothing grows.
+// serveUDP answers messages one at a time, so that a flood only fills the socket buffer.
 func (s *Server) serveUDP(ctx context.Context) {
 	in := make([]byte, maxQuery)
 	out := make([]byte, 0, maxUDP)
@@ -44,11 +42,7 @@ func (s *Server) serveUDP(ctx context.Context) {
 	for {
 		n, controls, _, from, err := s.udp.ReadMsgUDPAddrPort(in, control)
 		if err != nil {
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			s.metrics.dropped(dropRead)
-			if !rest(ctx) {
+			if !s.retryAfter(ctx, err) {
 				return
 			}
 			continue
@@ -64,8 +58,7 @@ func (s *Server) serveUDP(ctx context.Context) {
 	}
 }
 
-// source turns what the system said about a message that came into what makes
-// it send from where that one went to; nothing into nothing.
+// source returns the control message that sends a response from the address that was queried.
 func source(control []byte) []byte {
 	if len(control) == 0 {
 		return nil
@@ -78,7 +71,7 @@ func source(control []byte) []byte {
 	if four.Parse(control) == nil && four.Dst != nil {
 		return (&ipv4.ControlMessage{Src: four.Dst}).Marshal()
 	}
-	if dst := six.Dst.To4(); dst != nil { // IPv4 on a socket of both
+	if dst := six.Dst.To4(); dst != nil { // IPv4 on a dual-stack socket
 		return (&ipv4.ControlMessage{Src: dst}).Marshal()
 	}
 	return nil

@@ -1,28 +1,29 @@
 package dnsserver
 
 import (
+	"cmp"
 	"math/bits"
 	"slices"
 
 	wire "github.com/miekg/dns"
 )
 
-// zone is all that is answered at one time. It is never changed.
+// zone holds all current answers. It is immutable.
 type zone struct {
 	names   map[string]*node // by name on the wire, in lower case
-	entries int              // how many it is made of
+	entries int              // number of edges
 }
 
 // node is a name.
 type node struct {
-	// soa says that something is not there; its owner is the apex above.
+	// soa is the SOA record of the enclosing zone, for negative answers.
 	soa *packed
-	// moving says that what the name holds comes from the entries.
-	moving bool
-	sets   [sets]*choices // nil: the name has no such records
+	// dynamic is set if the name's records come from the entries.
+	dynamic bool
+	sets    [sets]*choices // nil: the name has no such records
 }
 
-// kind is a type of question, as far as they are told apart.
+// kind is a query type that the server distinguishes.
 type kind uint8
 
 const (
@@ -35,32 +36,23 @@ const (
 	kindOther
 	kinds
 
-	// sets are the kinds that are those of records.
+	// sets is the number of kinds that are record types.
 	sets = kindAny
 )
 
-func kindOf(qtype uint16) kind {
-	switch qtype {
-	case wire.TypeA:
-		return kindA
-	case wire.TypeAAAA:
-		return kindAAAA
-	case wire.TypeSRV:
-		return kindSRV
-	case wire.TypeNS:
-		return kindNS
-	case wire.TypeSOA:
-		return kindSOA
-	case wire.TypeANY:
-		return kindAny
-	default:
-		return kindOther
-	}
+var kindTypes = [kindOther]uint16{
+	kindA: wire.TypeA, kindAAAA: wire.TypeAAAA, kindSRV: wire.TypeSRV, kindNS: wire.TypeNS, kindSOA: wire.TypeSOA, kindAny: wire.TypeANY,
 }
 
-// meta reports whether a type is none of records but of operations: transfers,
-// keys, signatures, and what may come (RFC 6895, 3.1).
-func meta(qtype uint16) bool {
+func kindOf(qtype uint16) kind {
+	if k := slices.Index(kindTypes[:], qtype); k >= 0 {
+		return kind(k)
+	}
+	return kindOther
+}
+
+// isMetaType reports whether a type names an operation, such as a transfer (RFC 6895, 3.1).
+func isMetaType(qtype uint16) bool {
 	return qtype == wire.TypeOPT || 128 <= qtype && qtype < wire.TypeANY
 }
 
@@ -68,7 +60,7 @@ func (z *zone) answer(q *query, random func() uint64) answer {
 	switch {
 	case q.version != 0:
 		return answer{code: codeBadVersion}
-	case q.class != wire.ClassINET || meta(q.qtype):
+	case q.class != wire.ClassINET || isMetaType(q.qtype):
 		return answer{code: codeRefused}
 	}
 	n, ok := z.names[string(q.key())]
@@ -78,29 +70,24 @@ func (z *zone) answer(q *query, random func() uint64) answer {
 	if set := n.find(kindOf(q.qtype)); set != nil {
 		return answer{codeNoError, set.pick(random)}
 	}
-	if n.moving && z.entries == 0 {
+	if n.dynamic && z.entries == 0 {
 		return answer{code: codeServerFailure}
 	}
 	return answer{codeNoData, n.soa}
 }
 
-// find returns the records of a kind; to the question for any, the first there
-// are: RFC 8482, 4.1.
+// find returns the records of a kind. For ANY it returns the first set (RFC 8482, 4.1).
 func (n *node) find(k kind) *choices {
 	if k < sets {
 		return n.sets[k]
 	}
 	if k == kindAny {
-		for _, set := range n.sets {
-			if set != nil {
-				return set
-			}
-		}
+		return cmp.Or(n.sets[:]...)
 	}
 	return nil
 }
 
-// absent answers for a name that is not there, by the closest one above it.
+// absent answers for an unknown name, using its closest ancestor.
 func (z *zone) absent(name []byte) answer {
 	for len(name) > 1 {
 		name = name[1+int(name[0]):]
@@ -108,7 +95,7 @@ func (z *zone) absent(name []byte) answer {
 		if !ok {
 			continue
 		}
-		if n.moving && z.entries == 0 { // it may be the name of an edge
+		if n.dynamic && z.entries == 0 { // it may be the name of an edge
 			return answer{code: codeServerFailure}
 		}
 		return answer{codeNameError, n.soa}
@@ -116,11 +103,10 @@ func (z *zone) absent(name []byte) answer {
 	return answer{code: codeRefused}
 }
 
-// choices are the answers to one question, of which one is given.
+// choices are the alternative answers to one question.
 type choices struct {
-	upTo []uint64 // sums of the weights: the i-th option has those below upTo[i]
-	// options are the answers; those of one option differ in order alone and
-	// are given equally often.
+	upTo []uint64 // cumulative weights of the options
+	// Each option holds the rotations of one answer, which are equally likely.
 	options [][]packed
 }
 
@@ -135,22 +121,21 @@ func (c *choices) pick(random func() uint64) *packed {
 	return &c.options[i][turn]
 }
 
-// packed are records as they follow their question on the wire. Pointers in
-// them lead to the question or into themselves, so that what is cut off at the
-// end is not missed by the rest.
+// packed holds records in wire format. Their pointers lead only backwards, so the end can be cut
+// off.
 type packed struct {
 	bytes  []byte
 	counts [3]int // records in the answer, authority and additional section
-	cuts   []cut  // where it may be cut off, rising
+	cuts   []cut  // in ascending order
 }
 
-// cut is a place between two records.
+// cut is a boundary between two records.
 type cut struct {
 	at      int // bytes before it
 	records int // records before it
 }
 
-// fit returns as much as room bytes hold, and the records in it by section.
+// fit returns the longest prefix that fits into room bytes, and its record counts by section.
 func (p *packed) fit(room int) ([]byte, [3]int) {
 	if len(p.bytes) <= room {
 		return p.bytes, p.counts

@@ -3,32 +3,21 @@ package consultest
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
+	"slices"
 	"testing"
 )
 
-// oldest is the version that deploy/consul/fetch.sh fetches. One on PATH is
-// taken when it is that or newer.
+// oldest is the oldest supported version, which deploy/consul/fetch.sh downloads.
 var oldest = version{1, 8, 7}
 
 type version [3]int
 
-func (v version) before(w version) bool {
-	for i := range v {
-		if v[i] != w[i] {
-			return v[i] < w[i]
-		}
-	}
-	return false
-}
+func (v version) before(w version) bool { return slices.Compare(v[:], w[:]) < 0 }
 
-// Binary returns the path of the Consul agent: the one on PATH where it is new
-// enough, else the one that `make consul` puts into the module's cache. Without
-// either the test fails.
+// Binary returns the Consul on PATH if it is new enough, or else the one from `make consul`.
+// Without either, the test fails.
 func Binary(t testing.TB) string {
 	t.Helper()
 	path, _ := find(t)
@@ -42,7 +31,9 @@ func find(t testing.TB) (string, version) {
 			return path, v
 		}
 	}
-	path := filepath.Join(moduleRoot(t), ".cache", "consul", "consul")
+	goMod, err := exec.Command("go", "env", "GOMOD").Output()
+	check(t, err)
+	path := filepath.Join(filepath.Dir(string(goMod)), ".cache", "consul", "consul")
 	v, err := versionOf(path)
 	if err != nil {
 		t.Fatalf("there is no Consul agent, run `make consul`: %v", err)
@@ -50,41 +41,17 @@ func find(t testing.TB) (string, version) {
 	return path, v
 }
 
-var versionLine = regexp.MustCompile(`^Consul v(\d+)\.(\d+)\.(\d+)`)
-
-func versionOf(path string) (version, error) {
+func versionOf(path string) (v version, err error) {
 	out, err := exec.Command(path, "version").Output()
-	if err != nil {
-		return version{}, fmt.Errorf("run %s version: %w", path, err)
+	if err == nil {
+		_, err = fmt.Sscanf(string(out), "Consul v%d.%d.%d", &v[0], &v[1], &v[2])
 	}
-	found := versionLine.FindSubmatch(out)
-	if found == nil {
-		return version{}, fmt.Errorf("%s version says %.40q", path, out)
-	}
-	var v version
-	for i := range v {
-		if v[i], err = strconv.Atoi(string(found[i+1])); err != nil {
-			return version{}, fmt.Errorf("%s version says %.40q: %w", path, out, err)
-		}
-	}
-	return v, nil
+	return v, err
 }
 
-// moduleRoot is the folder of go.mod, above the one of the test.
-func moduleRoot(t testing.TB) string {
+func check(t testing.TB, err error) {
 	t.Helper()
-	dir, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
-	}
-	for {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir
-		}
-		above := filepath.Dir(dir)
-		if above == dir {
-			t.Fatal("the test runs outside of the module")
-		}
-		dir = above
 	}
 }

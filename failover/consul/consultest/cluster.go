@@ -21,27 +21,23 @@ import (
 // agentRules let an agent keep its node and see what is registered there.
 const agentRules = `node_prefix "" { policy = "write" } service_prefix "" { policy = "read" }`
 
-// settle bounds what a test waits for; a cluster takes a second or two.
-const settle = 30 * time.Second
+// timeout limits every wait. A cluster starts in a second or two.
+const timeout = 30 * time.Second
 
 // Options of a cluster. The zero value is one without ACL and TLS.
 type Options struct {
-	// ACL denies what no token allows; [Cluster.Client] has one that may do
-	// all.
+	// ACL denies access by default. [Cluster.Client] has a management token.
 	ACL bool
-	// TLS serves the API by HTTPS alone, to clients with a certificate of
-	// the authority in [Cluster.Files].
+	// TLS serves the API only over HTTPS, to clients with a certificate from [Cluster.Files].
 	TLS bool
-	// Files of settings of server i, from 0, whose address and those of all
-	// are given; they take the place of the cluster's own settings but for
-	// its folder and addresses. nil: none.
+	// Files, if set, returns configuration files for server i. They replace the built-in settings,
+	// except for the data folder and addresses.
 	Files func(i int, addresses []string) []string
-	// AgentRules are those of the agents' own tokens, with ACL; "": enough.
+	// AgentRules replace the default ACL rules of the agents' own tokens.
 	AgentRules string
 }
 
-// Cluster is Consul servers on loopback addresses of their own, so that all
-// have the ports of a real one and none meets those of another test.
+// Cluster is a set of Consul servers. Each has its own loopback address and the standard ports.
 type Cluster struct {
 	// Files are the authority and the client certificate, with TLS.
 	Files Files
@@ -61,8 +57,7 @@ type server struct {
 	command            *exec.Cmd
 }
 
-// Start runs so many servers and waits until they have a leader. They end with
-// the test.
+// Start starts servers and waits for a leader. They are killed when the test ends.
 func Start(t testing.TB, servers int, o Options) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, options: o, network: reserve(t)}
@@ -81,12 +76,8 @@ func Start(t testing.TB, servers int, o Options) *Cluster {
 			dir:     t.TempDir(),
 		})
 	}
-	t.Cleanup(func() {
-		for i := range c.servers {
-			c.Kill(i)
-		}
-	})
 	for i := range c.servers {
+		t.Cleanup(func() { c.Kill(i) })
 		c.Restart(i)
 	}
 	for i := range c.servers {
@@ -98,8 +89,7 @@ func Start(t testing.TB, servers int, o Options) *Cluster {
 	return c
 }
 
-// reserve returns a network that no other cluster has until the test ends: who
-// has one listens at its last address.
+// reserve claims a network for the test by listening on its last address.
 func reserve(t testing.TB) [2]byte {
 	t.Helper()
 	var err error
@@ -127,7 +117,7 @@ func (c *Cluster) addresses() []string {
 	return all
 }
 
-// Address is the URL of server i's API, i from 0.
+// Address returns the URL of server i's API, counted from 0.
 func (c *Cluster) Address(i int) string {
 	if c.options.TLS {
 		return "https://" + c.servers[i].address + ":8501"
@@ -135,29 +125,25 @@ func (c *Cluster) Address(i int) string {
 	return "http://" + c.servers[i].address + ":8500"
 }
 
-// Node is the name of server i's node.
+// Node returns the name of server i's node.
 func (c *Cluster) Node(i int) string { return c.servers[i].name }
 
-// Client is a client of server i that may do all and keeps no connection.
+// Client returns a client of server i with all rights and without keep-alive.
 func (c *Cluster) Client(i int) *api.Client {
 	c.t.Helper()
-	transport := &http.Transport{DisableKeepAlives: true}
-	if c.options.TLS {
-		transport.TLSClientConfig = c.Files.config(c.t)
-	}
+	secure, err := api.SetupTLSConfig(&api.TLSConfig{CAFile: c.Files.CA, CertFile: c.Files.ClientCert, KeyFile: c.Files.ClientKey})
+	check(c.t, err)
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: secure}
 	client, err := api.NewClient(&api.Config{
 		Address:    c.Address(i),
 		Token:      c.token,
-		HttpClient: &http.Client{Transport: transport, Timeout: settle},
+		HttpClient: &http.Client{Transport: transport, Timeout: timeout},
 	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	return client
 }
 
-// Kill ends server i at once, as a crash does. It is no error when it has
-// ended.
+// Kill kills server i, if it is running.
 func (c *Cluster) Kill(i int) {
 	s := c.servers[i]
 	if s.command == nil {
@@ -173,43 +159,28 @@ func (c *Cluster) Kill(i int) {
 	}
 }
 
-// Freeze stops server i where it is: its connections stay and nothing answers.
-func (c *Cluster) Freeze(i int) { c.signal(i, syscall.SIGSTOP) }
+// Freeze suspends server i. Its connections stay open.
+func (c *Cluster) Freeze(i int) { check(c.t, c.servers[i].command.Process.Signal(syscall.SIGSTOP)) }
 
-// Thaw lets a frozen server go on.
-func (c *Cluster) Thaw(i int) { c.signal(i, syscall.SIGCONT) }
+// Thaw resumes a frozen server.
+func (c *Cluster) Thaw(i int) { check(c.t, c.servers[i].command.Process.Signal(syscall.SIGCONT)) }
 
-func (c *Cluster) signal(i int, signal os.Signal) {
-	c.t.Helper()
-	if err := c.servers[i].command.Process.Signal(signal); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-// Wipe removes all that server i knew. It must have been killed.
+// Wipe deletes the data of server i, which must not be running.
 func (c *Cluster) Wipe(i int) {
 	c.t.Helper()
-	if err := os.RemoveAll(c.servers[i].dir + "/data"); err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, os.RemoveAll(c.servers[i].dir+"/data"))
 }
 
-// Restart starts server i, which does not run, with what it knew.
+// Restart starts the stopped server i with its data.
 func (c *Cluster) Restart(i int) {
 	c.t.Helper()
 	s := c.servers[i]
 	file := filepath.Join(s.dir, "agent.json")
 	text, err := json.MarshalIndent(c.config(s), "", "  ")
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
+	check(c.t, os.WriteFile(file, text, 0o600))
 	log, err := os.OpenFile(s.dir+"/log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, err)
 	defer func() { _ = log.Close() }()
 	args := []string{"agent"}
 	if c.options.Files != nil {
@@ -219,13 +190,10 @@ func (c *Cluster) Restart(i int) {
 	}
 	command := exec.Command(c.binary, append(args, "-config-file="+file)...)
 	command.Stdout, command.Stderr = log, log
-	// No agent outlives a test that is killed. Of the machine's settings of
-	// Consul none must reach it.
+	// The agent dies with the test, and sees no CONSUL_ variables.
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	command.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir}
-	if err := command.Start(); err != nil {
-		c.t.Fatal(err)
-	}
+	check(c.t, command.Start())
 	s.command = command
 }
 
@@ -252,8 +220,7 @@ func (c *Cluster) config(s *server) map[string]any {
 		"retry_interval":       "200ms",
 		"log_level":            "warn",
 		"disable_update_check": true,
-		// A server that is killed comes back with the same name and address:
-		// it stays a voter meanwhile, so that the quorum is that of all.
+		// A killed server stays a voter, so that the quorum does not shrink.
 		"autopilot":   map[string]any{"cleanup_dead_servers": false},
 		"performance": map[string]any{"raft_multiplier": 1, "rpc_hold_timeout": "1s"},
 		"gossip_lan":  map[string]any{"probe_interval": "200ms", "probe_timeout": "100ms", "gossip_interval": "50ms", "suspicion_mult": 3, "retransmit_mult": 20},
@@ -277,14 +244,13 @@ func (c *Cluster) WaitLeader(i int) {
 	c.t.Helper()
 	client := c.Client(i)
 	c.wait("a leader", func() error {
-		// Nothing but a consistent read proves one: the address of a leader
-		// that was is told for a while.
+		// Only a consistent read proves it: agents report a former leader for a while.
 		_, _, err := client.Catalog().Nodes(&api.QueryOptions{RequireConsistent: true, Token: c.token})
 		return err
 	})
 }
 
-// management is the setting of the management token.
+// management returns the setting for the management token.
 func (c *Cluster) management() map[string]any {
 	if c.version.before(version{1, 11, 0}) {
 		return map[string]any{"master": c.token}
@@ -304,12 +270,12 @@ func (c *Cluster) authorise() {
 	}
 }
 
-// Token makes a token that may do what the rules say.
+// Token creates a token with the given rules.
 func (c *Cluster) Token(name, rules string) (secret string) {
 	c.t.Helper()
 	acl := c.Client(0).ACL()
 	c.wait("a token", func() error {
-		// A leader that steps down may have made the policy and not have said so.
+		// A failed attempt may have created its policy, so each one uses a new name.
 		policy := name + "-" + uuid()
 		if _, _, err := acl.PolicyCreate(&api.ACLPolicy{Name: policy, Rules: rules}, nil); err != nil {
 			return err
@@ -323,7 +289,6 @@ func (c *Cluster) Token(name, rules string) (secret string) {
 	return secret
 }
 
-// uuid is a new random one.
 func uuid() string {
 	b := make([]byte, 16)
 	_, _ = crand.Read(b) // it never fails
@@ -332,7 +297,7 @@ func uuid() string {
 
 func (c *Cluster) wait(what string, try func() error) {
 	c.t.Helper()
-	deadline := time.Now().Add(settle)
+	deadline := time.Now().Add(timeout)
 	for {
 		err := try()
 		if err == nil {

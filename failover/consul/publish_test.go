@@ -41,7 +41,7 @@ func TestOutIsSaidFirstAndInLast(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	a := start(t, Options{Address: server.URL, Edge: "a", Entry: entryOf("a", failover.Standby)})
+	a := start(t, Options{Address: server.URL, Entry: entryOf("a", failover.Standby)})
 	for _, c := range []struct {
 		decision failover.Decision
 		want     []string
@@ -92,7 +92,7 @@ func TestCorrectionDiffers(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	start(t, Options{Address: server.URL, Edge: "a", Entry: entryOf("a", failover.Primary), CheckURL: server.URL})
+	start(t, Options{Address: server.URL, Entry: entryOf("a", failover.Primary), CheckURL: server.URL})
 	for _, want := range []string{"", "", "correction 1", "correction 1"} { // of both checks
 		if got := <-notes; got != want {
 			t.Errorf("registered with the note %q, want %q", got, want)
