@@ -49,7 +49,7 @@ func (h *hostile) attack(a attack) {
 }
 
 // BenchmarkBystander measures how long the requests of a bystander take, alone
-// and beside each attack, which begins anew as soon as it is over. The attacker
+// and beside each attack, which begins again as soon as it is over. The attacker
 // is a process of its own on the last processor; the edge, the bystander and the
 // origin share the others (Linux with taskset; elsewhere nobody is kept apart).
 func BenchmarkBystander(b *testing.B) {

@@ -227,12 +227,12 @@ func TestStopLetsRequestsEnd(t *testing.T) {
 	})
 	select {
 	case <-stopped:
-		t.Error("stopped with a request under way")
+		t.Error("stopped with a request in flight")
 	default:
 	}
 	release()
 	if got := <-answered; got != "200 whole" {
-		t.Errorf("the request under way got %s", got)
+		t.Errorf("the request in flight got %s", got)
 	}
 	<-stopped
 }

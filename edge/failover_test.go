@@ -145,7 +145,7 @@ func TestFailoverWithoutConsul(t *testing.T) {
 		}
 		return err
 	})
-	eventually(t, "it was frozen for so long that it starts anew", func() error {
+	eventually(t, "it was frozen for so long that it starts again", func() error {
 		if left := 2*time.Duration(p2.Failover.ConsecutiveChecks)*p2.Failover.CheckInterval - time.Since(frozen); left >= 0 {
 			return fmt.Errorf("%s are left", left)
 		}

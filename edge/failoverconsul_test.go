@@ -177,12 +177,12 @@ func TestDrainGoesOutFirst(t *testing.T) {
 	eventually(t, "out of the other's answers", two.answers(map[string]int{"203.0.113.2": 50}))
 	select {
 	case <-stopped:
-		t.Error("stopped with a request under way")
+		t.Error("stopped with a request in flight")
 	default:
 	}
 	release()
 	if got := <-answered; got != "200 whole" {
-		t.Errorf("the request under way got %s", got)
+		t.Errorf("the request in flight got %s", got)
 	}
 	<-stopped
 	eventually(t, "its entry is taken away", func() error {

@@ -43,7 +43,7 @@ func TestOffsetClock(t *testing.T) {
 func TestLeapingClock(t *testing.T) {
 	etcd, _ := startEtcd(t)
 	p := failoverSettings(t, "az1", etcd)
-	// An edge that stands still for twice the misses starts anew: a busy machine
+	// An edge that stands still for twice the misses starts again: a busy machine
 	// must not look like that.
 	p.Failover.ConsecutiveChecks = 100
 	file := filepath.Join(t.TempDir(), "clock")

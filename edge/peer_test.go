@@ -198,7 +198,7 @@ func slowly(pieces ...string) io.Reader {
 }
 
 // TestNotProcessedGoesOnDownTheLadder: an edge with other documents serves
-// nothing but the very subset that was named. The request goes on, with all of
+// nothing but the very subset that was named. The request continues, with all of
 // its body, however it is sent; without another rung it ends.
 func TestNotProcessedGoesOnDownTheLadder(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -97,7 +97,7 @@ func TestLargeHeadsThroughAnotherEdge(t *testing.T) {
 	}
 	release()
 	if text := <-waits; text != "0 0" {
-		t.Errorf("what was under way beside them: %s", text)
+		t.Errorf("what was in flight beside them: %s", text)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/grayfed/grayfed/failover/controller"
 )
 
-// TestPingOfAnEdge: every kind of data listener gives a sign of life, and what
+// TestPingOfAnEdge: every kind of data listener answers a probe, and what
 // asks for it is in no account of requests.
 func TestPingOfAnEdge(t *testing.T) {
 	w := startWhole(t, testDocuments, func(p *config.Bootstrap) {

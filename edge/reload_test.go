@@ -88,7 +88,7 @@ func TestConfigurationsChangeUnderLoad(t *testing.T) {
 	for n := range changes {
 		before := h.edge.config.Documents().Hash
 		writeFile(t, h.edge.bootstrap.Documents, changingDocuments(random, n+1))
-		eventually(t, "the change is in force", func() error {
+		eventually(t, "the change is active", func() error {
 			if state := h.edge.config.Documents(); state.Problem != nil {
 				t.Fatal(state.Problem)
 			}
@@ -185,7 +185,7 @@ func (l *load) stop() (requests int64, took time.Duration) {
 }
 
 // TestNewCertificateIsServed swaps the files of a listener's certificate: who
-// connects gets the new one, and who is connected goes on.
+// connects gets the new one, and who is connected continues.
 func TestNewCertificateIsServed(t *testing.T) {
 	w := startWhole(t, testDocuments, nil)
 	w.instance("stable", "v1")

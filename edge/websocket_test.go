@@ -296,7 +296,7 @@ func TestWebSocketsDrain(t *testing.T) {
 				}
 				if _, err := c.hear(); err != nil {
 					if errorIsTimeout(err) {
-						t.Errorf("%s goes on", talkKinds[n])
+						t.Errorf("%s continues", talkKinds[n])
 					}
 					break
 				}
@@ -349,7 +349,7 @@ func TestWebSocketsDrain(t *testing.T) {
 	<-stopped
 }
 
-// TestEventStream reads events while the response goes on, for longer than the time for
+// TestEventStream reads events while the response continues, for longer than the time for
 // its head.
 func TestEventStream(t *testing.T) {
 	w := startWhole(t, `

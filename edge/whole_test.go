@@ -86,7 +86,7 @@ func (w *whole) client(protocols func(*http.Protocols)) *http.Client {
 }
 
 // expectUnmoved requires that nothing that was asked of the edge was held against
-// the instances of a service, and that none of it is still under way.
+// the instances of a service, and that none of it is still in flight.
 func (w *whole) expectUnmoved(service string) {
 	w.t.Helper()
 	// The gateway knows first.
@@ -94,7 +94,7 @@ func (w *whole) expectUnmoved(service string) {
 	if err != nil || x.Endpoint == nil || x.Endpoint.Zone != "az1" {
 		w.t.Errorf("%s was blamed: %s, %v", service, toJSON(x), err)
 	}
-	eventually(w.t, "nothing is under way", func() error {
+	eventually(w.t, "nothing is in flight", func() error {
 		list, err := w.api.Instances(w.t.Context(), service)
 		if err != nil {
 			return err

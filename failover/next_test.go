@@ -161,7 +161,7 @@ func TestNext(t *testing.T) {
 		{"an overloaded edge that is slow to observe is not frozen", warm + "1 overloaded=1 gap=2s : in 50\n 1 gap=4s : in 50\n 1 gap=4s : in 33\n 1 gap=6s : in 22"},
 		{"overload while it is out does not count", "19 overloaded=1 : out 5\n 1 : out 5\n 1 overloaded=0 : in 5"},
 
-		{"a frozen edge starts anew", warm + "1 gap=3100ms : out 5\n 19 : out 5\n 1 : in 5"},
+		{"a frozen edge starts again", warm + "1 gap=3100ms : out 5\n 19 : out 5\n 1 : in 5"},
 		{"a late heartbeat is not a freeze", warm + "60 gap=3s : in 50"},
 		{"a clock set back does not prolong a hold", warm + "1 ready=0 : out 5\n 1 ready=1 gap=-1h : out 5\n 19 : out 5\n 1 : in 5"},
 		{"a clock set forward does not end it", warm + "1 ready=0 : out 5\n 1 ready=1 gap=1h : out 5\n 19 : out 5\n 1 : in 5"},

@@ -66,7 +66,7 @@ func (c *condition) kill(n int) {
 	}
 }
 
-// fault is in force from tick from until before tick to.
+// fault is active from tick from until before tick to.
 type fault struct {
 	from, to int
 	text     string

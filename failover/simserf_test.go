@@ -12,7 +12,7 @@ const (
 	relays         = 3   // hops of a rumour in a tick; gossip_interval is 50 ms
 
 	// How often each sends a rumour: retransmit_mult for less than ten nodes, here
-	// and by default. A round of gossip sends it to three others, drawn anew.
+	// and by default. A round of gossip sends it to three others, drawn again.
 	sentHere, sentByDefault = 20, 4
 	drawn                   = 3
 )
@@ -90,7 +90,7 @@ func (f *serf) step(now int, n *network, up, frozen set) {
 			f.frozen &^= setOf(s)
 			continue
 		case f.frozen.has(s):
-			f.frozen &^= setOf(s) // it goes on with what it held
+			f.frozen &^= setOf(s) // it continues with what it held
 		case !f.up.has(s):
 			own := f.words[s][s].incarnation
 			f.words[s] = [servers]word{}

@@ -377,7 +377,7 @@ func TestWavering(t *testing.T) {
 }
 
 // TestNeverMet: an edge that gossip has not met in all the time that it may take is dead to it,
-// whoever else knows of it; one that is heard, was met or lives anew is not.
+// whoever else knows of it; one that is heard, was met or lives again is not.
 func TestNeverMet(t *testing.T) {
 	const unknown, alive, dead = failover.VerdictUnknown, failover.Alive, failover.Dead
 	for name, c := range map[string]struct {

@@ -144,7 +144,7 @@ func TestAgentComesAndGoes(t *testing.T) {
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	cluster.Kill(0)
 
-	// Without an agent nothing is known, and Run goes on.
+	// Without an agent nothing is known, and Run continues.
 	a := start(t, Options{Address: cluster.Address(0), Entry: entryOf("a", failover.Primary)})
 	a.Set(failover.Decision{InService: true, Weight: 40})
 	until(t, "both the failures are told", func() bool {
@@ -165,7 +165,7 @@ func TestAgentComesAndGoes(t *testing.T) {
 	a.confirmed()
 	a.sees("a", 40, true)
 
-	// While it is frozen, deciding goes on; it is told the last of it.
+	// While it is frozen, deciding continues; it is told the last of it.
 	cluster.Freeze(0)
 	for weight := 1; weight <= 1000; weight++ {
 		a.Set(failover.Decision{InService: true, Weight: weight})
@@ -196,7 +196,7 @@ func TestQuorum(t *testing.T) {
 	a.sees("a", 20, true)
 
 	cluster.Kill(2)
-	until(t, "no leader is known, and no earlier question is under way", func() bool {
+	until(t, "no leader is known, and no earlier question is in flight", func() bool {
 		status := a.Status()
 		return !status.Leader && strings.Contains(status.Error, "read service")
 	})

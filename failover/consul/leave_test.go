@@ -11,7 +11,7 @@ import (
 	"github.com/grayfed/grayfed/failover/consul/consultest"
 )
 
-// An agent that hangs takes a registration in once it goes on, whatever has
+// An agent that hangs takes a registration in once it continues, whatever has
 // become of who sent it. An edge that ends meanwhile leaves nothing behind.
 func TestNothingIsLeftByAnAgentThatHangs(t *testing.T) {
 	t.Parallel()
@@ -20,7 +20,7 @@ func TestNothingIsLeftByAnAgentThatHangs(t *testing.T) {
 	for _, edge := range []string{"a", "b", "c"} { // the order that the agent takes is chance
 		cluster.Freeze(0)
 		e := start(t, Options{Address: cluster.Address(0), Entry: entryOf(edge, failover.Primary)})
-		until(t, "the registration is under way", func() bool { return e.counters.registrations.Load() > 0 })
+		until(t, "the registration is in flight", func() bool { return e.counters.registrations.Load() > 0 })
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)

@@ -131,7 +131,7 @@ func (r *running) confirmed() {
 }
 
 // settled waits until Consul holds what was published, and nothing that has put it
-// right is under way.
+// right is in flight.
 func (r *running) settled(c *api.Client) {
 	r.t.Helper()
 	for n := 0; ; n++ {

@@ -80,7 +80,7 @@ func TestTamperedEntryIsPutRight(t *testing.T) {
 				t.Errorf("there are %d metrics, want 9: %v", len(got), err)
 			}
 
-			// Left in peace it writes nothing more, once what was under way is
+			// Left in peace it writes nothing more, once what was in flight is
 			// done.
 			a.settled(client)
 			quiet, registrations := service(t, client, v.id), a.counters.registrations.Load()

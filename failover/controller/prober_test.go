@@ -72,7 +72,7 @@ func TestPingOfOthers(t *testing.T) {
 	}
 	for what, address := range map[string]string{"garbage": garbage, "another web server": stranger, "endless": endless, "nobody": "127.0.0.1:1"} {
 		if err := pingOnce(t, failover.Target{Edge: "e", Address: address}); err == nil {
-			t.Errorf("%s gives a sign of life", what)
+			t.Errorf("%s answers a probe", what)
 		}
 	}
 	probes := prober{timeout: 50 * time.Millisecond}
