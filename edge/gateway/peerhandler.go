@@ -247,7 +247,7 @@ func (g *Gateway) serveHop(c *activeRequest, h *hop) *localReply {
 // hereOf is this zone's group of a lane, nil for none.
 func hereOf(lane *route.Lane) *route.Group {
 	for _, group := range lane.Groups {
-		if group.Here {
+		if group.Local {
 			return group
 		}
 	}

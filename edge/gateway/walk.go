@@ -92,7 +92,7 @@ func (w *walk) isBusy(lane *route.Lane) bool {
 		if slices.Contains(w.full, group) {
 			return true
 		}
-		if w.isExcluded(group, false) || w.here && !group.Here {
+		if w.isExcluded(group, false) || w.here && !group.Local {
 			continue
 		}
 		for _, e := range group.Endpoints {

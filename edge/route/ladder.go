@@ -259,11 +259,11 @@ func (l *Ladder) rung(g *Group) Rung {
 	switch {
 	case l.panicking:
 		return RungPanic
-	case l.canary && g.Here:
+	case l.canary && g.Local:
 		return RungCanaryLocal
 	case l.canary:
 		return RungCanaryCrossZone
-	case g.Here:
+	case g.Local:
 		return RungBaselineLocal
 	}
 	return RungBaselineCrossZone

@@ -23,7 +23,7 @@ type Group struct {
 	// can keep state beside the plan.
 	Index        int
 	Zone, Region string
-	Here         bool // this edge's zone
+	Local        bool // this edge's zone
 	Near         bool // in this edge's region, and not lost
 	Demoted      bool // demoted: its edges are dead and an endpoint of it failed
 	// Endpoints are the eligible ones with a weight, by id. Whether one is

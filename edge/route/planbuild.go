@@ -125,7 +125,7 @@ func (b *planBuilder) group(l *laneDraft, e *federation.Endpoint) int32 {
 		l.groups[zone] = int32(len(b.drafts))
 		b.drafts = append(b.drafts, groupDraft{Group: Group{
 			Zone: e.Zone, Region: b.regions[zone],
-			Here: e.Zone == b.in.Topology.Zone, Demoted: b.in.Demoted[e.Zone],
+			Local: e.Zone == b.in.Topology.Zone, Demoted: b.in.Demoted[e.Zone],
 			Near: b.regions[zone] == b.in.Topology.Region && !b.in.Demoted[e.Zone],
 		}})
 	}
@@ -219,7 +219,7 @@ func (b *planBuilder) lane(l *laneDraft) *Lane {
 	slices.SortFunc(drafts, func(x, y *groupDraft) int {
 		return cmp.Or(
 			boolCompare(x.Demoted, y.Demoted),
-			-boolCompare(x.Here, y.Here),
+			-boolCompare(x.Local, y.Local),
 			-boolCompare(x.Region == b.in.Topology.Region, y.Region == b.in.Topology.Region),
 			cmp.Compare(b.rank(x.Zone), b.rank(y.Zone)),
 			cmp.Compare(x.Zone, y.Zone),
