@@ -1,6 +1,5 @@
-// Package balance picks one endpoint of a list. It is pure but for the position
-// of a round robin: random bits are arguments, weights travel with their
-// endpoints, and what an endpoint can take its Runtime says.
+// Package balance picks one endpoint from a list. It is pure except for the position of a
+// round robin: random bits are arguments, and each endpoint carries its own weight and load.
 package balance
 
 import (
@@ -17,8 +16,8 @@ type Picker interface {
 	Pick(rnd uint64, tried []*federation.Endpoint) *federation.Endpoint
 }
 
-// candidate reports whether an endpoint can be picked. A tried endpoint is
-// known by its instance, which a change of its health alone does not replace.
+// candidate reports whether an endpoint can be picked. Tried endpoints are compared by
+// instance, which stays the same when only their health changes.
 func candidate(e *federation.Endpoint, tried []*federation.Endpoint) bool {
 	for _, t := range tried {
 		if t.Instance == e.Instance {
@@ -28,19 +27,19 @@ func candidate(e *federation.Endpoint, tried []*federation.Endpoint) bool {
 	return e.Usable()
 }
 
-// weight is an endpoint's effective weight, at least 1: lists hold no endpoint
-// that is to get nothing.
+// weight returns an endpoint's effective weight. It is at least 1, because lists never contain
+// endpoints that should get no requests.
 func weight(e *federation.Endpoint) uint64 { return uint64(max(1, e.EffectiveWeight())) }
 
-// below scales random bits to 0..n-1 (Lemire's multiplication, whose bias of
-// n/2^64 is nothing here).
+// below scales random bits to 0..n-1 by Lemire's multiplication, whose bias of n/2^64 is
+// negligible.
 func below(rnd, n uint64) uint64 {
 	high, _ := bits.Mul64(rnd, n)
 	return high
 }
 
-// next turns random bits into further ones: the output function of SplitMix64
-// (Steele, Lea, Flood 2014).
+// next derives new random bits with the output function of SplitMix64 (Steele, Lea, Flood
+// 2014).
 func next(rnd uint64) uint64 {
 	rnd += 0x9e3779b97f4a7c15
 	rnd = (rnd ^ rnd>>30) * 0xbf58476d1ce4e5b9
@@ -48,8 +47,8 @@ func next(rnd uint64) uint64 {
 	return rnd ^ rnd>>31
 }
 
-// sample picks among all candidates of the list in proportion to their
-// weights, in one pass: for when drawing did not find one.
+// sample picks among all candidates in proportion to their weights, in one pass. It is the
+// fallback when random draws find no candidate.
 func sample(endpoints []*federation.Endpoint, rnd uint64, tried []*federation.Endpoint) *federation.Endpoint {
 	var picked *federation.Endpoint
 	total := uint64(0)

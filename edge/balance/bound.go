@@ -12,26 +12,25 @@ const (
 	MaxBound = 100.0
 )
 
-// boundSlack is how many requests an endpoint may have in flight beyond its bounded
-// share. It keeps the sessions of an idle endpoint, and with a factor of 1.25 those of
-// one that is as busy as the others: chance brings it above the bound only with four
-// standard deviations.
+// boundSlack is how many requests an endpoint may have in flight beyond its bounded share. It
+// lets an idle endpoint keep its sessions. With a factor of 1.25, an endpoint with average
+// load exceeds the bound by chance only at four standard deviations.
 const boundSlack = 16
 
 // Bound keeps busy hashes from overloading an endpoint of a [Ring]: above its bound,
 // the endpoint with the next score gets the request. An endpoint may have its share of
 // all requests in flight, by weight, times the factor, plus 16. (HAProxy's
-// hash-balance-factor and Envoy's hash_balance_factor, which have no such 16.)
+// hash-balance-factor and Envoy's hash_balance_factor, which do not add the 16.)
 type Bound struct {
 	factor    float64
 	endpoints []*federation.Endpoint
 	weight    float64 // of all
-	looks     atomic.Int64
+	calls     atomic.Int64
 	inFlight  atomic.Int64 // to all, when they were last counted
 }
 
-// NewBound returns the bound that endpoints have in common, which may be in several
-// rings. The factor is MinBound to MaxBound, or 0 for no bound, which is nil.
+// NewBound returns a bound shared by the endpoints, which may be in several rings. The factor
+// is MinBound to MaxBound. For a factor of 0 it returns nil, which means no bound.
 func NewBound(factor float64, endpoints []*federation.Endpoint) *Bound {
 	if factor == 0 {
 		return nil
@@ -44,7 +43,7 @@ func NewBound(factor float64, endpoints []*federation.Endpoint) *Bound {
 }
 
 // exceeded reports whether one more request would bring an endpoint above the bound.
-// A nil Bound is none.
+// A nil Bound is never exceeded.
 func (b *Bound) exceeded(e *federation.Endpoint) bool {
 	if b == nil {
 		return false
@@ -53,10 +52,10 @@ func (b *Bound) exceeded(e *federation.Endpoint) bool {
 	return load > 0 && load > b.factor*float64(b.allInFlight()+1)*float64(weight(e))/b.weight
 }
 
-// allInFlight counts the requests in flight to all endpoints, once for as many
-// looks as an eighth of them: a share of the sum is then right within one request.
+// allInFlight returns the requests in flight to all endpoints. With n endpoints it recounts
+// every n/8 calls, which keeps an endpoint's share accurate to one request.
 func (b *Bound) allInFlight() int64 {
-	if every := int64(len(b.endpoints)/8 + 1); b.looks.Add(1)%every != 1%every {
+	if every := int64(len(b.endpoints)/8 + 1); b.calls.Add(1)%every != 1%every {
 		return b.inFlight.Load()
 	}
 	sum := int64(0)

@@ -1,10 +1,9 @@
 package balance
 
-// HashKey hashes what requests are to be kept together by: the same on every
-// edge and after every restart, and different for ("ab", "c") and ("a", "bc").
-// It is FNV-1a (Fowler, Noll, Vo) with the output function of SplitMix64, for
-// the high bits' sake. It does not withstand clients that choose keys which
-// collide; against those an endpoint's limit holds.
+// HashKey hashes a session key. The result is the same on every edge and after restarts, and
+// differs for ("ab", "c") and ("a", "bc"). It is FNV-1a (Fowler, Noll, Vo), followed by the
+// output function of SplitMix64 to mix the high bits. Clients can choose colliding keys; an
+// endpoint's request limit protects against that.
 func HashKey(parts ...string) uint64 {
 	const offset, prime = 0xcbf29ce484222325, 0x100000001b3
 	h := uint64(offset)

@@ -6,24 +6,21 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// P2C takes the less loaded of two endpoints drawn at random in proportion to
-// their effective weights; load is requests in flight by effective weight.
-// Equal loads go to the one drawn first, so that an idle service is shared by
-// weight. (Mitzenmacher, "The Power of Two Choices in Randomized Load
-// Balancing", 2001; Envoy's LEAST_REQUEST with choice_count 2; drawing by
-// weight as linkerd2-proxy does, since two even draws would let weights speak
-// only under load.)
+// P2C picks the less loaded of two endpoints, drawn at random in proportion to their effective
+// weights. Load is requests in flight divided by effective weight. A tie goes to the first
+// draw, so an idle service is shared by weight. (Mitzenmacher, "The Power of Two Choices in
+// Randomized Load Balancing", 2001; Envoy's LEAST_REQUEST with choice_count 2. It draws by
+// weight like linkerd2-proxy, because with uniform draws weights would matter only under
+// load.)
 type P2C struct {
 	endpoints []*federation.Endpoint
-	// ends[i] is the sum of the weights up to and with endpoint i; nil when
-	// all weights are the same.
+	// ends[i] is the sum of the weights of endpoints 0 to i. It is nil if all weights are equal.
 	ends []uint64
 }
 
 var _ Picker = (*P2C)(nil)
 
-// NewP2C keeps the list, which must not change. Endpoints are drawn by the
-// effective weight they have.
+// NewP2C returns a picker for the list, which must not change.
 func NewP2C(endpoints []*federation.Endpoint) *P2C {
 	p := &P2C{endpoints: endpoints}
 	for _, e := range endpoints {
@@ -40,12 +37,11 @@ func NewP2C(endpoints []*federation.Endpoint) *P2C {
 	return p
 }
 
-// draws is how many pairs are looked at before all endpoints are.
+// draws is how many pairs are tried before all endpoints are scanned.
 const draws = 4
 
-// Pick implements [Picker]. Its cost does not grow with the list but for a
-// binary search when weights differ; only when several pairs have no usable
-// endpoint it looks at all.
+// Pick implements [Picker]. It takes constant time, plus a binary search if weights differ. It
+// scans the whole list only if several pairs have no usable endpoint.
 func (p *P2C) Pick(rnd uint64, tried []*federation.Endpoint) *federation.Endpoint {
 	if len(p.endpoints) < 2 {
 		return sample(p.endpoints, rnd, tried)
@@ -90,7 +86,7 @@ func (p *P2C) pair(rnd1, rnd2 uint64) (a, b *federation.Endpoint) {
 	return p.endpoints[i], p.endpoints[p.at(point)]
 }
 
-// at is the endpoint that a point below the sum of all weights falls on.
+// at returns the index of the endpoint at a point below the sum of all weights.
 func (p *P2C) at(point uint64) int {
 	return sort.Search(len(p.ends), func(i int) bool { return point < p.ends[i] })
 }

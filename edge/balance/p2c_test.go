@@ -46,7 +46,7 @@ func TestP2CTiesAreBrokenAtRandom(t *testing.T) {
 }
 
 // TestP2CLooksAtTwo: with one of many much busier it is never picked, since
-// any partner is better; and the worst but one only beside the worst.
+// any partner is better; and the worst but one only next to the worst.
 func TestP2CLooksAtTwo(t *testing.T) {
 	const n = 10
 	list := endpoints(same(n, 100)...)

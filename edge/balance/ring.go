@@ -18,8 +18,8 @@ import (
 //     removed, and come back with it.
 //   - All edges with the same endpoints agree, whatever happened before.
 //
-// Hashes fall into 16,384 slots, whose lowest scores are known in advance. Each of
-// some thousand endpoints still has several.
+// Hashes fall into 16,384 slots, whose lowest scores are computed in advance. With a few
+// thousand endpoints, each still gets several slots.
 type Ring struct {
 	endpoints []*federation.Endpoint
 	*ranking
@@ -34,8 +34,8 @@ const (
 	aboveBound = 100
 )
 
-// NewRing keeps the list, which must not change. Endpoints have the effective
-// weight they have now. The bound may be nil, for none.
+// NewRing returns a ring for the list, which must not change. It uses the current effective
+// weights. The bound may be nil.
 //
 // It takes a millisecond or two, unless the previous ring, if any, has the same ids
 // and weights.
@@ -66,7 +66,7 @@ func (r *Ring) Pick(hash uint64, tried []*federation.Endpoint) (*federation.Endp
 	return r.next(slot, tried)
 }
 
-// next looks through all endpoints.
+// next scans all endpoints for the candidate with the lowest score.
 func (r *Ring) next(slot uint64, tried []*federation.Endpoint) (picked *federation.Endpoint, lowest float64) {
 	lowest = math.Inf(1)
 	for i, e := range r.endpoints {
@@ -93,16 +93,16 @@ type ranking struct {
 	lowest []float64
 }
 
-// ranked is what an endpoint's scores depend on.
+// ranked holds the inputs of an endpoint's scores.
 type ranked struct {
 	seed   uint64 // hash of its id
 	weight float64
 }
 
-// place returns where a slot is in the endpoint's own order of slots, by rising
-// score. It is its own inverse, so it also returns which slot is at a place: three
+// position returns where a slot is in the endpoint's own order of slots, by rising
+// score. It is its own inverse, so it also returns which slot is at a position: three
 // rounds of a Feistel network, the last like the first.
-func (r ranked) place(slot uint64) uint64 {
+func (r ranked) position(slot uint64) uint64 {
 	const bits, mask = slotBits / 2, 1<<(slotBits/2) - 1
 	high, low := slot>>bits, slot&mask
 	high ^= mix(r.seed^low) >> (64 - bits)
@@ -116,30 +116,30 @@ func mix(x uint64) uint64 {
 	return (x ^ x>>32) * 0x94d049bb133111eb
 }
 
-// exponential returns the quantile of the exponential distribution for a place.
-func exponential(place uint64) float64 { return -math.Log(1 - (float64(place)+0.5)/slots) }
+// exponential returns the quantile of the exponential distribution for a position.
+func exponential(position uint64) float64 { return -math.Log(1 - (float64(position)+0.5)/slots) }
 
-// score turns a quantile into one for the endpoint's weight: the lowest of several
-// scores is each one's as often as its weight says. When two endpoints have the same
-// quantile, their seeds decide, by less than the difference between two places.
+// score scales a quantile by the endpoint's weight, so that its chance of having the lowest
+// score is proportional to its weight. The seed breaks ties, by less than the difference
+// between two positions.
 func (r ranked) score(quantile float64) float64 {
 	return (quantile + float64(r.seed>>32)/(1<<32)/slots) / r.weight
 }
 
 // below returns the endpoint's score for a slot if it is lower than the given one.
 func (r ranked) below(than float64, slot uint64) (score float64, lower bool) {
-	place := r.place(slot)
-	if float64(place)/slots >= than*r.weight {
+	position := r.position(slot)
+	if float64(position)/slots >= than*r.weight {
 		return 0, false // no quantile is lower than that, and logarithms take time
 	}
-	score = r.score(exponential(place))
+	score = r.score(exponential(position))
 	return score, score < than
 }
 
 // Score returns an endpoint's score for a hash when it has its full weight.
 func Score(hash uint64, e *federation.Endpoint) float64 {
 	r := ranked{seed: HashKey(e.ID), weight: float64(max(1, 100*e.Weight))}
-	return r.score(exponential(r.place(hash >> (64 - slotBits))))
+	return r.score(exponential(r.position(hash >> (64 - slotBits))))
 }
 
 // rank finds the lowest score of each slot. Scores up to a limit are found in the
@@ -151,15 +151,15 @@ func (r *ranking) rank() {
 	limit := math.Log(float64(len(r.entries))) / r.weight
 	var quantiles []float64
 	for i, entry := range r.entries {
-		for place := range slots {
-			if place == len(quantiles) {
-				quantiles = append(quantiles, exponential(uint64(place)))
+		for position := range slots {
+			if position == len(quantiles) {
+				quantiles = append(quantiles, exponential(uint64(position)))
 			}
-			score := entry.score(quantiles[place])
+			score := entry.score(quantiles[position])
 			if score > limit {
 				break
 			}
-			if slot := entry.place(uint64(place)); score < r.lowest[slot] {
+			if slot := entry.position(uint64(position)); score < r.lowest[slot] {
 				r.first[slot], r.lowest[slot] = uint32(i), score
 			}
 		}

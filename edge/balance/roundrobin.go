@@ -9,19 +9,17 @@ import (
 // WeightedRoundRobin gives each endpoint its turns in exact proportion to its
 // effective weight, evenly spread.
 //
-// It is the static stride scheduler of gRPC's weighted_round_robin, with the
-// highest weight in place of 65535 so that nothing is rounded: the list is gone
-// through again and again, and in each round an endpoint has its turn when its
-// running sum of weights passes a multiple of the highest. In as many rounds
-// as the highest weight says, divided by what all weights have in common, each
-// has as many turns as its own says. Turns of endpoints that cannot be picked
-// are passed over without shifting those of the others, so the others keep
-// their ratio. There is no lock: a turn is claimed by an atomic step.
+// It is the static stride scheduler of gRPC's weighted_round_robin, with the highest weight
+// instead of 65535 so that nothing is rounded. It cycles through the list. In each round, an
+// endpoint has a turn if its running sum of weights passes a multiple of the highest weight.
+// With weights reduced by their common divisor, an endpoint of weight w has w turns in as many
+// rounds as the highest weight. Turns of unusable endpoints are skipped without shifting the
+// others, which therefore keep their ratio. Turns are claimed atomically, without a lock.
 type WeightedRoundRobin struct {
 	endpoints []*federation.Endpoint
 	turns     []turns
 	rounds    uint64 // after which turns repeat: the highest weight
-	// position counts the places of the list gone through; 0: not begun.
+	// position counts the list entries visited so far. It is 0 before the first pick.
 	position atomic.Uint64
 }
 
@@ -29,7 +27,7 @@ type turns struct{ weight, offset uint64 }
 
 var _ Picker = (*WeightedRoundRobin)(nil)
 
-// NewWeightedRoundRobin keeps the list, which must not change.
+// NewWeightedRoundRobin returns a picker for the list, which must not change.
 func NewWeightedRoundRobin(endpoints []*federation.Endpoint) *WeightedRoundRobin {
 	w := &WeightedRoundRobin{endpoints: endpoints, turns: make([]turns, len(endpoints))}
 	for i, e := range endpoints {
@@ -44,13 +42,12 @@ func NewWeightedRoundRobin(endpoints []*federation.Endpoint) *WeightedRoundRobin
 	return w
 }
 
-// maxPlaces bounds the places of one pick: with weights of very different size
-// there are many places to a turn.
-const maxPlaces = 1024
+// maxSteps limits the positions that one pick visits. With very different weights, most
+// positions have no turn.
+const maxSteps = 1024
 
-// Pick implements [Picker]. rnd decides which turn is the first; and when
-// maxPlaces places have no turn of an endpoint that can be picked, it decides
-// among all those in proportion to their weights.
+// Pick implements [Picker]. rnd chooses the very first turn. If maxSteps positions yield no
+// candidate, rnd also chooses among all candidates by weight.
 func (w *WeightedRoundRobin) Pick(rnd uint64, tried []*federation.Endpoint) *federation.Endpoint {
 	if len(w.endpoints) == 0 {
 		return nil
@@ -58,38 +55,37 @@ func (w *WeightedRoundRobin) Pick(rnd uint64, tried []*federation.Endpoint) *fed
 	if w.position.Load() == 0 {
 		w.begin(rnd)
 	}
-	for range maxPlaces {
-		place := w.position.Add(1)
-		if e := w.turn(place); e != nil && candidate(e, tried) {
+	for range maxSteps {
+		position := w.position.Add(1)
+		if e := w.turn(position); e != nil && candidate(e, tried) {
 			return e
 		}
 	}
 	return sample(w.endpoints, rnd, tried)
 }
 
-// turn is the endpoint whose turn it is at a place, nil when it is none's.
-func (w *WeightedRoundRobin) turn(place uint64) *federation.Endpoint {
+// turn returns the endpoint whose turn it is at a position, or nil.
+func (w *WeightedRoundRobin) turn(position uint64) *federation.Endpoint {
 	n := uint64(len(w.endpoints))
-	i, round := place%n, place/n%w.rounds
+	i, round := position%n, position/n%w.rounds
 	if t := w.turns[i]; (t.weight*round+t.offset)%w.rounds < w.rounds-t.weight {
 		return nil
 	}
 	return w.endpoints[i]
 }
 
-// begin draws places until one has a turn, so that any turn can be the first,
-// as in Envoy and gRPC: else endpoints at the head of the list would gain from
-// each new list, and from each edge. After maxPlaces draws any place will do.
+// begin starts at a random turn, as Envoy and gRPC do. Otherwise every new list and every edge
+// would favour the first endpoints. After maxSteps draws it accepts any position.
 func (w *WeightedRoundRobin) begin(rnd uint64) {
-	places := uint64(len(w.endpoints)) * w.rounds
-	place := below(rnd, places)
-	for range maxPlaces {
-		if w.turn(place) != nil {
+	positions := uint64(len(w.endpoints)) * w.rounds
+	position := below(rnd, positions)
+	for range maxSteps {
+		if w.turn(position) != nil {
 			break
 		}
 		rnd = next(rnd)
-		place = below(rnd, places)
+		position = below(rnd, positions)
 	}
 	// Some rounds later, so that the position before it is not 0.
-	w.position.CompareAndSwap(0, place+2*places-1)
+	w.position.CompareAndSwap(0, position+2*positions-1)
 }

@@ -76,7 +76,7 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 				}
 				share := float64(weight*length) / 10
 				if off := float64(turns) - share; off > 2 || off < -2 {
-					t.Fatalf("endpoint %d has %d turns of %d in a row from %d, want about %.1f: %v", i, turns, length, from, share, order)
+					t.Fatalf("endpoint %d has %d of %d consecutive turns from %d, want about %.1f: %v", i, turns, length, from, share, order)
 				}
 			}
 		}
@@ -93,7 +93,7 @@ func TestRoundRobinSpreadsLightOnes(t *testing.T) {
 		if p.Pick(seed, nil) == list[20] {
 			light = 0
 		} else if light++; light > 2 {
-			t.Fatalf("%d light ones in a row", light)
+			t.Fatalf("%d consecutive light ones", light)
 		}
 	}
 }

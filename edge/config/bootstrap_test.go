@@ -120,7 +120,7 @@ func TestEverySettingIsRead(t *testing.T) {
 	}
 }
 
-// TestOffLoopback: what opens a door needs its lock.
+// TestOffLoopback: a listener that other machines can reach needs authentication.
 func TestOffLoopback(t *testing.T) {
 	const lock = "tls: { cert_file: c, key_file: k }, tokens_file: t"
 	const otherMachines = "gossip: { bind: '10.0.0.1:7946', key_file: k }"

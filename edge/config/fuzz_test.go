@@ -187,8 +187,8 @@ func rewritten(spec map[string]any, r *rewrite.Rule) {
 	}
 }
 
-// FuzzProcess: no panic; what is refused says why; what is accepted is valid.
-func FuzzProcess(f *testing.F) {
+// FuzzBootstrap: no panic; what is refused says why; what is accepted is valid.
+func FuzzBootstrap(f *testing.F) {
 	seeds(f)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		process, err := config.ParseBootstrap("edge.yaml", data)

@@ -8,8 +8,8 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Lost capacity counts for ten minutes after it last worked, and up to ten seconds
-// longer, which bounds what is remembered.
+// Lost capacity counts for ten minutes after it last worked. It is recorded in steps of ten
+// seconds to limit memory, so it may count that much longer.
 const (
 	highWaterWindow = 10 * time.Minute
 	highWaterStep   = 10 * time.Second
@@ -22,22 +22,21 @@ const (
 // [NewPlan] feeds and reads it. Its zero value is ready; it is not safe for
 // concurrent use.
 //
-// A subset whose selector changes starts anew: what another selector picked is
-// not this one's capacity.
+// If a subset's selector changes, its history is reset, because it described other instances.
 type HighWater struct {
-	subsets map[string]*waterline // by release; "" is the baseline's
-	expires time.Time             // when the first maximum ages out; zero: none does
+	subsets map[string]*subsetHistory // by release; "" is the baseline's
+	expires time.Time                 // when the first maximum ages out; zero: none does
 }
 
-// waterline is the history of one subset.
-type waterline struct {
+// subsetHistory is the history of one subset.
+type subsetHistory struct {
 	selector federation.Selector
 	zones    map[string]*Watermark
-	observed bool // by the plan in the making
+	observed bool // by the plan that is being built
 }
 
-// Expired reports whether a maximum aged out since the last plan was made, so
-// that a plan made now could have other shares.
+// Expired reports whether a maximum has expired since the last plan was built, so that a new
+// plan could have different shares.
 func (h *HighWater) Expired(now time.Time) bool {
 	return !h.expires.IsZero() && !now.Before(h.expires)
 }
@@ -45,34 +44,34 @@ func (h *HighWater) Expired(now time.Time) bool {
 // begin starts the observations of one plan.
 func (h *HighWater) begin() {
 	if h.subsets == nil {
-		h.subsets = make(map[string]*waterline)
+		h.subsets = make(map[string]*subsetHistory)
 	}
 	h.expires = time.Time{}
-	for _, line := range h.subsets {
-		line.observed = false
+	for _, history := range h.subsets {
+		history.observed = false
 	}
 }
 
-// observe takes the groups of one subset and sets their full capacity.
+// observe records the groups of one subset and sets their full capacity.
 func (h *HighWater) observe(now time.Time, subset string, selector federation.Selector, groups []*groupDraft) {
-	line := h.subsets[subset]
-	if line == nil || !sameSelector(line.selector, selector) {
-		line = &waterline{selector: selector, zones: make(map[string]*Watermark)}
-		h.subsets[subset] = line
+	history := h.subsets[subset]
+	if history == nil || !sameSelector(history.selector, selector) {
+		history = &subsetHistory{selector: selector, zones: make(map[string]*Watermark)}
+		h.subsets[subset] = history
 	}
-	line.observed = true
+	history.observed = true
 	for _, g := range groups {
-		mark := line.zones[g.Zone]
+		mark := history.zones[g.Zone]
 		if mark == nil {
 			mark = &Watermark{}
-			line.zones[g.Zone] = mark
+			history.zones[g.Zone] = mark
 		}
 		g.full = mark.Observe(now, g.usableWeight, g.unhealthyWeight)
 	}
-	for zone, mark := range line.zones {
+	for zone, mark := range history.zones {
 		gone := !slices.ContainsFunc(groups, func(g *groupDraft) bool { return g.Zone == zone })
 		if gone && mark.Observe(now, 0, 0) == 0 {
-			delete(line.zones, zone)
+			delete(history.zones, zone)
 		}
 		if at := mark.level.expires(); !at.IsZero() && (h.expires.IsZero() || at.Before(h.expires)) {
 			h.expires = at
@@ -82,28 +81,27 @@ func (h *HighWater) observe(now time.Time, subset string, selector federation.Se
 
 // end forgets the subsets that the plan no longer has.
 func (h *HighWater) end() {
-	maps.DeleteFunc(h.subsets, func(_ string, line *waterline) bool { return !line.observed })
+	maps.DeleteFunc(h.subsets, func(_ string, history *subsetHistory) bool { return !history.observed })
 }
 
 func sameSelector(a, b federation.Selector) bool {
 	return a.Version == b.Version && maps.Equal(a.Tags, b.Tags)
 }
 
-// Watermark finds out what the full capacity of a group of instances is: the highest
-// weight that worked for a minute in the last ten minutes, less what left in order since.
+// Watermark estimates the full capacity of a group of instances: the highest weight that was
+// usable for a minute within the last ten minutes, minus planned removals since then.
 //
-// An instance that is removed while it is healthy, that drains, or whose weight is
-// lowered has left in order: an autoscaler, a deployment or an operator wanted that.
-// An instance that was unhealthy when it was removed is lost capacity. When the last
-// one has left, the highest weight counts again, so that the first one to come back
-// does not get the requests of all.
+// A removal is planned if the instance was healthy, drains or had its weight lowered: an
+// autoscaler, a deployment or an operator wanted it. An instance that was unhealthy when it
+// was removed is lost capacity. When the last instance has left, the highest weight counts
+// again, so that the first one to return does not get all requests.
 //
 // Its zero value is ready; it is not safe for concurrent use.
 type Watermark struct {
 	usable, unhealthy int64 // as last observed
 	recent            recentMinimum
 	highest           pastMaximum
-	level             pastMaximum // highest, less what left in order
+	level             pastMaximum // highest, minus planned removals
 }
 
 // Observe takes the weights of the group's usable and of its unhealthy instances,
@@ -133,8 +131,8 @@ func (m *Watermark) Observe(now time.Time, usable, unhealthy int64) int64 {
 	return usable + unhealthy
 }
 
-// recentMinimum holds the weights of the last minute that none fell below later: rising,
-// each with since when it holds, but for the first at least six seconds apart.
+// recentMinimum is a sliding minimum over the last minute. Its weights are ascending, each
+// with its start time. Except for the first, they are at least six seconds apart.
 type recentMinimum []pastWeight
 
 func (m *recentMinimum) set(weight int64, now time.Time) {
@@ -157,8 +155,8 @@ func (m *recentMinimum) lowest(now time.Time) int64 {
 	return (*m)[0].weight
 }
 
-// pastMaximum holds the weights above the present one, falling, each with when it was
-// last seen: rising, at least a step apart.
+// pastMaximum is a sliding maximum. It holds the weights above the current one in descending
+// order, each with the time it was last seen. The times are at least highWaterStep apart.
 type pastMaximum []pastWeight
 
 type pastWeight struct {
@@ -166,7 +164,7 @@ type pastWeight struct {
 	seen   time.Time
 }
 
-// hold notes a weight that was there until now.
+// hold records a weight that was present until now.
 func (m *pastMaximum) hold(weight int64, now time.Time) {
 	m.drop(weight)
 	if last := len(*m) - 1; last < 0 || now.Sub((*m)[last].seen) >= highWaterStep {
@@ -174,7 +172,7 @@ func (m *pastMaximum) hold(weight int64, now time.Time) {
 	}
 }
 
-// forget drops what aged out, and what is not above the present weight.
+// forget drops the weights that have expired or are not above the present one.
 func (m *pastMaximum) forget(present int64, now time.Time) {
 	for len(*m) > 0 && !now.Before(m.expires()) {
 		*m = (*m)[1:]
@@ -189,7 +187,7 @@ func (m *pastMaximum) drop(weight int64) {
 	}
 }
 
-// expires is when the highest weight ages out; zero when there is none.
+// expires returns when the highest weight expires, or zero if there is none.
 func (m pastMaximum) expires() time.Time {
 	if len(m) == 0 {
 		return time.Time{}

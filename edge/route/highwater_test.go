@@ -126,8 +126,8 @@ func TestWithoutHighWaterPresentWeightIsFull(t *testing.T) {
 	}
 }
 
-// TestForgottenReleaseStartsAnew: history goes with the release it is of.
-func TestForgottenReleaseStartsAnew(t *testing.T) {
+// TestForgottenReleaseStartsAgain: the history is removed with its release.
+func TestForgottenReleaseStartsAgain(t *testing.T) {
 	in := benchPlan(100, 1)
 	now := in.Now
 	first := route.NewPlan(in)

@@ -5,15 +5,15 @@ import "github.com/grayfed/grayfed/federation"
 // Rung is a step of the ladder.
 type Rung uint8
 
-// The rungs, in the order in which a permissive release goes down them. A
-// request that got no endpoint ended on none.
+// The rungs, in the order in which a permissive release tries them. RungNone means that the
+// request got no endpoint.
 const (
 	RungNone Rung = iota
 	RungCanaryLocal
 	RungCanaryCrossZone
 	RungBaselineLocal
 	RungBaselineCrossZone
-	// RungPanic opens unhealthy endpoints; see [InPanicMode].
+	// RungPanic uses unhealthy endpoints; see [InPanicMode].
 	RungPanic
 	// RungCount is how many values a Rung has.
 	RungCount = iota
@@ -21,7 +21,7 @@ const (
 
 var rungNames = [RungCount]string{"none", "canary-local", "canary-cross-zone", "baseline-local", "baseline-cross-zone", "panic"}
 
-// String is the name in logs, metrics and the API.
+// String returns the name used in logs, metrics and the API.
 func (r Rung) String() string {
 	if int(r) >= len(rungNames) {
 		return "none"
@@ -35,29 +35,27 @@ type Reason uint8
 // The reasons.
 const (
 	ReasonUnknown Reason = iota
-	// ReasonUntagged: no tag, so baseline.
+	// ReasonUntagged: the request has no tag and gets the baseline.
 	ReasonUntagged
 	// ReasonInRelease: the tag's release covers the service.
 	ReasonInRelease
-	// ReasonNotInRelease: it does not, so baseline.
+	// ReasonNotInRelease: the release does not cover the service, so the baseline answers.
 	ReasonNotInRelease
-	// ReasonUnknownTag: the tag is no release's, so baseline.
+	// ReasonUnknownTag: no release has this tag, so the baseline answers.
 	ReasonUnknownTag
-	// ReasonReleasePaused: so baseline.
+	// ReasonReleasePaused: the release is paused, so the baseline answers.
 	ReasonReleasePaused
-	// ReasonTagNotTrusted: the route takes tags from trusted peers only, so
-	// baseline.
+	// ReasonTagNotTrusted: the route accepts tags only from trusted peers, so the baseline
+	// answers.
 	ReasonTagNotTrusted
-	// ReasonNoCanaryUsable: no canary anywhere is usable; a permissive release
-	// went on to the baseline, a strict one ended there.
+	// ReasonNoCanaryUsable: no zone has a usable canary. A permissive release falls back to the
+	// baseline, and a strict one fails.
 	ReasonNoCanaryUsable
-	// ReasonNoBaselineUsable: instances of the baseline are registered, none
-	// is usable.
+	// ReasonNoBaselineUsable: the baseline has instances, but none is usable.
 	ReasonNoBaselineUsable
 	// ReasonNoInstance: nothing is registered in any lane of the request.
 	ReasonNoInstance
-	// ReasonPanic: so many endpoints are unhealthy that the judgement itself
-	// is doubted, and every rung was empty.
+	// ReasonPanic: every rung was empty, and the service is in panic mode.
 	ReasonPanic
 	// ReasonFromPeer: another edge took the decision.
 	ReasonFromPeer
@@ -69,7 +67,7 @@ var reasonNames = [reasonCount]string{
 	"no-canary-usable", "no-baseline-usable", "no-instance", "panic", "from-peer",
 }
 
-// String is the name in logs, metrics and the API.
+// String returns the name used in logs, metrics and the API.
 func (r Reason) String() string {
 	if int(r) >= len(reasonNames) {
 		return "unknown"
@@ -80,12 +78,11 @@ func (r Reason) String() string {
 // ValidTag reports whether a tag is well formed: it could name a release.
 func ValidTag(tag string) bool { return federation.ValidName(tag) }
 
-// RequestTag is what of a request its lane depends on.
+// RequestTag is the part of a request that decides its lane.
 type RequestTag struct {
-	// Value is the release tag, well formed; "" when the request has none. It
-	// is not kept.
+	// Value is a well-formed release tag, or empty. It is not retained.
 	Value string
-	// Accepted: the route's tag mode admits this request's tag.
+	// Accepted is true if the route accepts tags from this client.
 	Accepted bool
 }
 
@@ -93,32 +90,31 @@ type RequestTag struct {
 type Decision struct {
 	// Lane is tried first, never nil.
 	Lane *Lane
-	// Fallback is the baseline behind the canaries of a permissive release,
-	// else nil.
+	// Fallback is the baseline for a permissive release, and nil otherwise.
 	Fallback *Lane
 	// Reason is why Lane was taken.
 	Reason Reason
-	// Canary: Lane is a release's subset.
+	// Canary is true if Lane is a release's subset.
 	Canary bool
 	// Release is the name of that release, else "".
 	Release string
 }
 
 // Decide finds the lane of a request. It does not allocate.
-func (p *Plan) Decide(a RequestTag) Decision {
+func (p *Plan) Decide(tag RequestTag) Decision {
 	d := Decision{Lane: p.baseline, Reason: ReasonUntagged}
-	if a.Value == "" {
+	if tag.Value == "" {
 		return d
 	}
-	c, covered := p.covered[a.Value]
+	c, covered := p.covered[tag.Value]
 	switch {
-	case !covered && !p.known(a.Value):
+	case !covered && !p.known(tag.Value):
 		d.Reason = ReasonUnknownTag
 	case !covered:
 		d.Reason = ReasonNotInRelease
 	case c.release.Paused:
 		d.Reason = ReasonReleasePaused
-	case !a.Accepted:
+	case !tag.Accepted:
 		d.Reason = ReasonTagNotTrusted
 	default:
 		d = Decision{Lane: c.lane, Reason: ReasonInRelease, Canary: true, Release: c.release.Name}
@@ -129,9 +125,9 @@ func (p *Plan) Decide(a RequestTag) Decision {
 	return d
 }
 
-// Named is the lane of a release, or the baseline's for "", as another edge has
-// decided: there is no fallback from it. ok is false when the release covers the
-// service here no more, or is paused.
+// Named returns the lane that another edge has chosen: a release's, or the baseline's for "".
+// It has no fallback. ok is false if, on this edge, the release is paused or does not cover
+// the service.
 func (p *Plan) Named(release string) (d Decision, ok bool) {
 	d = Decision{Lane: p.baseline, Reason: ReasonFromPeer}
 	if release == "" {
@@ -145,8 +141,7 @@ func (p *Plan) Named(release string) (d Decision, ok bool) {
 	return d, true
 }
 
-// ReasonAt is what to tell of a request that got its endpoint on the given
-// rung; RungNone stands for none got.
+// ReasonAt returns the reason to report for a request that ended on the given rung.
 func (d *Decision) ReasonAt(rung Rung) Reason {
 	switch rung {
 	case RungPanic:
@@ -168,47 +163,45 @@ func (d *Decision) ReasonAt(rung Rung) Reason {
 	return d.Reason
 }
 
-// Ladder walks the groups of a decision in the order in which they are tried.
-// It walks groups without an endpoint too, so that it can be told why they
-// were passed over.
+// Ladder iterates over a decision's groups in the order in which they are tried. It includes
+// groups without endpoints, so that callers can explain why they were skipped.
 type Ladder struct {
 	lane, next *Lane
 	canary     bool // lane is a release's
 	panicking  bool
-	nextFirst  int    // first, in next
-	avoid      string // zone put behind the others of its lane; "": none
+	nextFirst  int    // the value of first for the next lane
+	avoid      string // the zone to try last in each lane, or empty
 
-	at       int // -1: the first group is to come; then the lane's, then the deferred one
+	at       int // -1 for the first group, then each index of the lane, then the deferred group
 	first    int // index of the group that comes before the others, -1: none
 	deferred int // index of the group in the zone to avoid, -1: none
 }
 
-// Ladder walks first the group that the point falls on by the groups' shares,
-// then the lane's others in ladder order, then the fallback's in the same way.
-// The point is uniform from 0 to 65535; higher bits are ignored.
+// Ladder starts with the group that the point selects by share, and continues with the lane's
+// other groups in ladder order. It then does the same for the fallback. The point is uniform
+// from 0 to 65535; higher bits are ignored.
 func (d *Decision) Ladder(point uint32) Ladder { return d.LadderAvoiding(point, "") }
 
-// LadderAvoiding walks as [Decision.Ladder] does, but each lane's group of the
-// given zone comes after the lane's others: a second attempt goes to another
-// zone, yet never to the fallback for it.
+// LadderAvoiding is like [Decision.Ladder], but tries the given zone last within each lane. A
+// retry thus prefers another zone, but never prefers the fallback.
 func (d *Decision) LadderAvoiding(point uint32, zone string) Ladder {
 	fallback := -1
 	if d.Fallback != nil {
-		fallback = d.Fallback.firstBut(point, zone)
+		fallback = d.Fallback.firstExcept(point, zone)
 	}
-	return d.LadderFrom(d.Lane.firstBut(point, zone), fallback, zone)
+	return d.LadderFrom(d.Lane.firstExcept(point, zone), fallback, zone)
 }
 
-// LadderFrom walks as [Decision.LadderAvoiding] does, but the caller says which group
-// comes first in the lane and in the fallback: its index, or -1 for ladder order.
+// LadderFrom is like [Decision.LadderAvoiding], but takes the index of the first group in the
+// lane and in the fallback. An index of -1 means ladder order.
 func (d *Decision) LadderFrom(first, fallback int, zone string) Ladder {
 	l := Ladder{next: d.Fallback, nextFirst: fallback, canary: d.Canary, avoid: zone}
 	l.enter(d.Lane, first)
 	return l
 }
 
-// PanicLadder walks the lane's groups for their Unhealthy endpoints, in ladder
-// order, and never the fallback's: panic stays within the tag.
+// PanicLadder iterates over the lane's groups in ladder order, for their Unhealthy endpoints.
+// It omits the fallback: panic mode stays within the requested subset.
 func (d *Decision) PanicLadder() Ladder {
 	return Ladder{lane: d.Lane, canary: d.Canary, panicking: true, first: -1, deferred: -1}
 }
@@ -269,11 +262,10 @@ func (l *Ladder) rung(g *Group) Rung {
 	return RungBaselineCrossZone
 }
 
-// InPanicMode reports whether so few of the instances that this observer sees are
-// healthy that its judgement is doubted and unhealthy endpoints are opened, once
-// every rung is empty. The threshold is the percentage of healthy ones below
-// which that holds; 0 means never. (Envoy's panic threshold, healthy_panic_threshold,
-// whose default is 50.)
+// InPanicMode reports whether so few instances are healthy that the health data itself is
+// suspect. Unhealthy endpoints are then used once every rung is empty. The threshold is a
+// percentage of healthy instances, and 0 means never. (Envoy: healthy_panic_threshold, default
+// 50.)
 func InPanicMode(instances, unhealthy, thresholdPercent int) bool {
 	healthy := int64(instances) - int64(unhealthy)
 	return instances > 0 && healthy*100 < int64(thresholdPercent)*int64(instances)

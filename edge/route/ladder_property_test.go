@@ -241,7 +241,7 @@ func TestLadderWalksEachGroupOnce(t *testing.T) {
 			}
 			for range 2 {
 				if g, rung, ok := ladder.Next(); ok || g != nil || rung != route.RungNone {
-					t.Errorf("tag %q: the ladder goes on behind its end", tag)
+					t.Errorf("tag %q: the ladder continues past its end", tag)
 				}
 			}
 			if d.Canary == (d.Lane == plan.Lanes[0]) || d.Canary != (d.Release != "") {

@@ -3,18 +3,18 @@ package route
 import (
 	"encoding/binary"
 	"hash/maphash"
+	"math/bits"
 )
 
-// fewChildren is up to how many children looking at each beats hashing.
+// fewChildren is the number of children up to which a linear search beats hashing.
 const fewChildren = 6
 
-// literalChildren are the literal segments below a node: few in a list, many
-// in a hash table with open addressing, at most three quarters full. With
-// thousands of routes a match costs what it reads that no cache holds: a map
-// would read a word of control bytes, the key, its text and the node, each
-// elsewhere; here one entry tells whether a short text is it.
+// literalChildren holds the literal segments below a node: a few in a list, or many in an
+// open-addressing hash table that is at most three quarters full. With thousands of routes,
+// cache misses dominate a match. A Go map would read control bytes, key, text and node from
+// four locations; here one entry is enough to compare a short text.
 type literalChildren struct {
-	entries []literalChild // of a table, as many as a power of two
+	entries []literalChild // as a table, its length is a power of two
 	count   int
 	seed    maphash.Seed
 }
@@ -78,7 +78,7 @@ func (c *literalChildren) slot(head uint64, text string) *literalChild {
 	}
 }
 
-// add returns the child, made now when there is none.
+// add returns the child, and creates it if necessary.
 func (c *literalChildren) add(text string) *node {
 	if n := c.get(text); n != nil {
 		return n
@@ -97,12 +97,9 @@ func (c *literalChildren) add(text string) *node {
 	return child.node
 }
 
-// rebuild makes the table anew, with one more child, half full at most.
+// rebuild adds a child and rehashes into a table that is at most half full.
 func (c *literalChildren) rebuild(child literalChild) {
-	size := 1
-	for size < 2*c.count {
-		size *= 2
-	}
+	size := 1 << bits.Len(uint(2*c.count-1))
 	old := append(c.entries, child)
 	c.entries = make([]literalChild, size)
 	c.seed = maphash.MakeSeed()

@@ -1,12 +1,13 @@
 package route
 
 import (
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 )
 
-// Input is what of a request its route depends on.
+// Input holds the parts of a request that routes match.
 type Input struct {
 	Method string
 	// Host is the authority without its port, as received: letter case and a
@@ -16,100 +17,76 @@ type Input struct {
 	Path string
 	// Query is what follows "?", still encoded.
 	Query string
-	// Header returns the first value of a field and whether the request has
-	// it; it is asked with names in lower case. It may be nil as long as no
-	// route has header matchers.
+	// Header returns the first value of a header and whether it is present. Names are passed in
+	// lower case. It may be nil if no route has header matchers.
 	Header func(name string) (string, bool)
 }
 
-// Result is what became of a match.
+// Result is the outcome of a match.
 type Result uint8
 
-// The results. The zero value is no answer of [Table.Match].
+// The results. [Table.Match] never returns the zero value.
 const (
 	ResultUnknown Result = iota
 	// Matched: the index is the route's.
 	Matched
 	// NoRoute: nothing matches (404).
 	NoRoute
-	// MethodNotAllowed: routes match but for their methods (405 with Allow).
+	// MethodNotAllowed: routes match except for their methods (405 with Allow).
 	MethodNotAllowed
 )
 
-// matcher is a compiled [Match].
+// matcher is a compiled [Match]. Without exact and regex, it only tests for presence.
 type matcher struct {
-	name  string
-	kind  matchKind
-	exact string
-	regex *regexp.Regexp
+	name   string
+	absent bool
+	exact  string
+	regex  *regexp.Regexp
 }
 
-type matchKind uint8
-
-const (
-	matchExact matchKind = iota
-	matchRegex
-	matchPresent
-	matchAbsent
-)
-
-// newMatcher compiles a validated Match.
-func newMatcher(m Match, header bool) (matcher, error) {
-	compiled := matcher{name: m.Name, exact: m.Exact}
+// newMatcher compiles a Match. The error says which expressions are allowed.
+func newMatcher(m Match, header bool) (c matcher, err error) {
+	c = matcher{name: m.Name, absent: m.Present != nil && !*m.Present, exact: m.Exact}
 	if header {
-		compiled.name = strings.ToLower(m.Name)
+		c.name = strings.ToLower(m.Name)
 	}
-	switch {
-	case m.Present != nil && *m.Present:
-		compiled.kind = matchPresent
-	case m.Present != nil:
-		compiled.kind = matchAbsent
-	case m.Regex != "":
-		compiled.kind = matchRegex
-		var err error
-		if compiled.regex, err = compileWhole(m.Regex); err != nil {
-			return matcher{}, err
+	if m.Regex != "" {
+		if _, err = parseRegex(m.Regex); err == nil {
+			c.regex, err = compileWhole(m.Regex)
 		}
 	}
-	return compiled, nil
+	return c, err
 }
 
-// take judges a value that is compared as it is.
-func (m *matcher) take(value string, present bool) bool {
-	switch m.kind {
-	case matchPresent:
-		return present
-	case matchAbsent:
-		return !present
-	case matchRegex:
-		return present && m.regex.MatchString(value)
-	default:
+// match tests a value that needs no decoding.
+func (m *matcher) match(value string, present bool) bool {
+	switch {
+	case m.exact != "":
 		return present && value == m.exact
+	case m.regex != nil:
+		return present && m.regex.MatchString(value)
 	}
+	return present != m.absent
 }
 
-// takeQuery judges the first occurrence of the parameter in a raw query.
-func (m *matcher) takeQuery(query string) bool {
-	raw, present := queryValue(query, m.name)
-	if m.kind == matchExact {
-		return present && equalDecoded(raw, m.exact)
+// matchQuery tests the first occurrence of the parameter in a raw query.
+func (m *matcher) matchQuery(query string) bool {
+	value, present := queryValue(query, m.name)
+	if m.exact != "" {
+		return present && equalDecoded(value, m.exact)
 	}
-	if m.kind == matchRegex && present && strings.ContainsAny(raw, "%+") {
-		raw = decodeQuery(raw)
+	if m.regex != nil && strings.ContainsAny(value, "%+") {
+		value, _ = url.QueryUnescape(value) // queryValue has checked the escapes
 	}
-	return m.take(raw, present)
+	return m.match(value, present)
 }
 
-// queryValue returns the value, still encoded, of the first parameter with
-// this name. Parameters are parted by "&" alone; one with a malformed escape
-// is passed over.
+// queryValue returns the encoded value of the first parameter with this name. Only "&"
+// separates parameters. Parameters with malformed escapes are skipped.
 func queryValue(query, name string) (raw string, present bool) {
 	for query != "" {
 		var pair string
 		pair, query, _ = strings.Cut(query, "&")
-		if pair == "" {
-			continue
-		}
 		key, value, _ := strings.Cut(pair, "=")
 		if equalDecoded(key, name) && validEscapes(value) {
 			return value, true
@@ -143,34 +120,12 @@ func equalDecoded(raw, want string) bool {
 }
 
 func validEscapes(raw string) bool {
-	for i := 0; i < len(raw); i++ {
-		if raw[i] != '%' {
-			continue
-		}
-		if i+2 >= len(raw) || !hex(raw[i+1]) || !hex(raw[i+2]) {
+	for i := range len(raw) {
+		if raw[i] == '%' && (i+2 >= len(raw) || !hex(raw[i+1]) || !hex(raw[i+2])) {
 			return false
 		}
-		i += 2
 	}
 	return true
-}
-
-// decodeQuery decodes a value whose escapes are valid.
-func decodeQuery(raw string) string {
-	var out strings.Builder
-	out.Grow(len(raw))
-	for i := 0; i < len(raw); i++ {
-		switch c := raw[i]; c {
-		case '+':
-			out.WriteByte(' ')
-		case '%':
-			out.WriteByte(unhex(raw[i+1])<<4 | unhex(raw[i+2]))
-			i += 2
-		default:
-			out.WriteByte(c)
-		}
-	}
-	return out.String()
 }
 
 // MethodSet is a set of the methods that a table's routes name; see
@@ -179,9 +134,7 @@ type MethodSet uint64
 
 // methodTable numbers the methods that the routes of one table name: at most
 // 64, the bits of a MethodSet.
-type methodTable struct {
-	names []string
-}
+type methodTable []string
 
 // standardMethods come first in every table, so that the common ones are
 // found without a search.
@@ -194,20 +147,20 @@ func (t *methodTable) add(method string) MethodSet {
 	if bit := t.bit(method); bit != 0 {
 		return bit
 	}
-	if len(t.names) == 0 {
-		t.names = slices.Clone(standardMethods[:])
+	if len(*t) == 0 {
+		*t = slices.Clone(standardMethods[:])
 		return t.add(method)
 	}
-	if len(t.names) == maxTableMethods {
+	if len(*t) == maxTableMethods {
 		return 0
 	}
-	t.names = append(t.names, method)
-	return 1 << (len(t.names) - 1)
+	*t = append(*t, method)
+	return 1 << (len(*t) - 1)
 }
 
-// bit is 0 for a method that no route names.
-func (t *methodTable) bit(method string) MethodSet {
-	for i, name := range t.names {
+// bit returns the method's bit, or 0 if it is not in the table.
+func (t methodTable) bit(method string) MethodSet {
+	for i, name := range t {
 		if name == method {
 			return 1 << i
 		}
@@ -215,11 +168,10 @@ func (t *methodTable) bit(method string) MethodSet {
 	return 0
 }
 
-// Allow is the value of the Allow header for a set from Match: "GET, POST",
-// sorted.
+// Allow returns the value of the Allow header for a set from Match, sorted: "GET, POST".
 func (t *Table) Allow(set MethodSet) string {
 	var names []string
-	for i, name := range t.methods.names {
+	for i, name := range t.methods {
 		if set&(1<<i) != 0 {
 			names = append(names, name)
 		}

@@ -131,7 +131,7 @@ func TestMatchOne(t *testing.T) {
 			not:   []string{"GET h /files/.txt", "GET h /files/a.", "GET h /files/a.TXT", "GET h /files/atxt"},
 		},
 		{
-			name:  "dots beside a variable",
+			name:  "dots next to a variable",
 			route: route.Route{Path: "/{a}.."},
 			takes: []string{"GET h /x.."},
 			not:   []string{"GET h /x.", "GET h /x"},

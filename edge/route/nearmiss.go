@@ -7,35 +7,35 @@ import (
 	"strings"
 )
 
-// NearMiss is a route that nearly takes a request.
+// NearMiss is a route that nearly matches a request.
 type NearMiss struct {
 	Route *Route
-	// Needs are what the request would have to be like: "host shop.example.com", "method
-	// POST", "header x-tenant: acme". Empty: the route takes it as well, and comes later in
-	// the order of [NewTable].
+	// Needs lists what the request lacks: "host shop.example.com", "method POST", "header
+	// x-tenant: acme". If it is empty, the route matches too but comes later in the order of
+	// [NewTable].
 	Needs []string
 }
 
 // maxNearMisses is how many routes [Table.NearMisses] returns.
 const maxNearMisses = 3
 
-// What differs between a request and a route, by how unlikely it is that the route was
-// meant. Routes that differ by more than maxCost are not near.
+// The costs of differences between a request and a route. A higher cost makes it less likely
+// that the route was meant. Routes above maxCost are not near misses.
 const (
 	costCondition = 1 // a method, a header or a query parameter
-	costTyping    = 1 // a host or segment that differs in one or two characters
+	costTypo      = 1 // a host or segment that differs in one or two characters
 	costHost      = 2
 	costSegment   = 3 // another segment, one more or one less
 	maxCost       = 3
 )
 
-// miss is a route of the table that is near.
+// miss is a candidate for a NearMiss.
 type miss struct {
-	rank int32
-	cost int
-	path int  // the part of the cost that the path has
-	deep int  // segments of its path
-	host bool // differs
+	rank  int32
+	cost  int
+	path  int  // the path's part of the cost
+	depth int  // segments of its path
+	host  bool // differs
 }
 
 // nearSearch looks for the routes near to a request.
@@ -45,10 +45,10 @@ type nearSearch struct {
 	found map[int32]miss
 }
 
-// NearMisses returns the routes that nearly take a request, the nearest first. taken is the
-// index of the route that takes it, or negative; then only those are returned that would
-// have come before it, and those that take the request as well. route returns the route of
-// an index in the argument of [NewTable]. This takes time: it is for people who ask why.
+// NearMisses returns the routes that nearly match a request, nearest first. taken is the index
+// of the matched route, or negative. If there is one, only routes that would outrank it or
+// that match too are returned. route looks up an index of [NewTable]'s argument. It is slow,
+// and meant for explanations, not for the request path.
 func (t *Table) NearMisses(in *Input, taken int, route func(index int) *Route) []NearMiss {
 	if !strings.HasPrefix(in.Path, "/") {
 		return nil
@@ -65,16 +65,16 @@ func (t *Table) NearMisses(in *Input, taken int, route func(index int) *Route) [
 	if t.any != nil {
 		s.from(t.any, 0, segments)
 	}
-	takenRank, takenDeep := rankNone, 0
+	takenRank, takenDepth := rankNone, 0
 	if taken >= 0 {
 		takenRank = int32(slices.Index(t.order, int32(taken)))
-		takenDeep = s.found[takenRank].deep
+		takenDepth = s.found[takenRank].depth
 		delete(s.found, takenRank)
 	}
 	var near []miss
 	for _, m := range s.found {
-		// Of the routes for other paths, one is only expected instead of a less specific one.
-		if m.cost == 0 || m.rank < takenRank && (m.path == 0 || m.deep > takenDeep) {
+		// A route for another path is only of interest if it is more specific than the matched one.
+		if m.cost == 0 || m.rank < takenRank && (m.path == 0 || m.depth > takenDepth) {
 			near = append(near, m)
 		}
 	}
@@ -94,7 +94,7 @@ func hostCost(host, name string, same bool) int {
 	case same:
 		return 0
 	case similar(host, name):
-		return costTyping
+		return costTypo
 	}
 	return costHost
 }
@@ -106,33 +106,33 @@ func (s *nearSearch) from(root *node, cost int, segments []string) {
 }
 
 // walk finds the routes at or below a node that are near to the rest of the path.
-func (s *nearSearch) walk(n *node, rest []string, cost, deep int) {
+func (s *nearSearch) walk(n *node, rest []string, cost, depth int) {
 	if cost > maxCost {
 		return
 	}
-	s.judge(n.rests, cost, deep)
+	s.score(n.rests, cost, depth)
 	if len(rest) == 0 {
-		s.judge(n.ends, cost, deep)
+		s.score(n.ends, cost, depth)
 	} else {
 		extra := costSegment
 		if rest[0] == "" {
-			extra = costTyping // a slash at the end
+			extra = costTypo // a slash at the end
 		}
-		s.walk(n, rest[1:], cost+extra, deep)
+		s.walk(n, rest[1:], cost+extra, depth)
 	}
 	if n.children == nil {
 		return
 	}
 	below := func(child *node, text string, matches bool) {
-		s.walk(child, rest, cost+costSegment, deep+1) // the request lacks this segment
+		s.walk(child, rest, cost+costSegment, depth+1) // the request lacks this segment
 		switch {
 		case len(rest) == 0:
 		case matches:
-			s.walk(child, rest[1:], cost, deep+1)
+			s.walk(child, rest[1:], cost, depth+1)
 		case similar(rest[0], text):
-			s.walk(child, rest[1:], cost+costTyping, deep+1)
+			s.walk(child, rest[1:], cost+costTypo, depth+1)
 		default:
-			s.walk(child, rest[1:], cost+costSegment, deep+1)
+			s.walk(child, rest[1:], cost+costSegment, depth+1)
 		}
 	}
 	for i := range n.children.literals.entries {
@@ -146,28 +146,22 @@ func (s *nearSearch) walk(n *node, rest []string, cost, deep int) {
 	}
 }
 
-// judge notes the routes whose path ends at a node.
-func (s *nearSearch) judge(candidates []candidate, cost, deep int) {
+// score records the cost of the routes whose path ends at a node.
+func (s *nearSearch) score(candidates []candidate, cost, depth int) {
 	path := cost - s.host
-	if path >= costSegment*max(deep, 1) {
+	if path >= costSegment*max(depth, 1) {
 		return // nothing of the path is the same
 	}
 	for i := range candidates {
 		c := &candidates[i]
-		m := miss{rank: c.rank, cost: cost, path: path, deep: deep, host: s.host > 0}
-		if c.methods != 0 && c.methods&s.method == 0 {
-			m.cost += costCondition
-		}
+		m := miss{rank: c.rank, cost: cost, path: path, depth: depth, host: s.host > 0}
+		m.cost += costCondition * oneIf(c.methods != 0 && c.methods&s.method == 0)
 		if c.conditions != nil {
-			for n := range c.conditions.headers {
-				if !s.takesHeader(&c.conditions.headers[n]) {
-					m.cost += costCondition
-				}
+			for _, header := range c.conditions.headers {
+				m.cost += costCondition * oneIf(!s.matchHeader(&header))
 			}
-			for n := range c.conditions.query {
-				if !c.conditions.query[n].takeQuery(s.in.Query) {
-					m.cost += costCondition
-				}
+			for _, parameter := range c.conditions.query {
+				m.cost += costCondition * oneIf(!parameter.matchQuery(s.in.Query))
 			}
 		}
 		if known, ok := s.found[c.rank]; m.cost <= maxCost && (!ok || m.cost < known.cost) {
@@ -188,19 +182,19 @@ func (s *nearSearch) needs(r *Route, m *miss) (needs []string) {
 		needs = append(needs, "method "+strings.Join(r.Methods, " or "))
 	}
 	for _, condition := range r.Headers {
-		if m, err := newMatcher(condition, true); err == nil && !s.takesHeader(&m) {
+		if m, err := newMatcher(condition, true); err == nil && !s.matchHeader(&m) {
 			needs = append(needs, condition.need("header", ": "))
 		}
 	}
 	for _, condition := range r.Query {
-		if m, err := newMatcher(condition, false); err == nil && !m.takeQuery(s.in.Query) {
+		if m, err := newMatcher(condition, false); err == nil && !m.matchQuery(s.in.Query) {
 			needs = append(needs, condition.need("query parameter", "="))
 		}
 	}
 	return needs
 }
 
-// need is how a condition reads: "header x-tenant: acme".
+// need describes a condition: "header x-tenant: acme".
 func (m *Match) need(what, is string) string {
 	switch {
 	case m.Present != nil && !*m.Present:

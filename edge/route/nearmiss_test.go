@@ -59,11 +59,11 @@ func TestNearMisses(t *testing.T) {
 	}
 }
 
-func near(table *route.Table, in *route.Input, taken int, routes []route.Route) (told []string) {
+func near(table *route.Table, in *route.Input, taken int, routes []route.Route) (misses []string) {
 	for _, m := range table.NearMisses(in, taken, func(index int) *route.Route { return &routes[index] }) {
-		told = append(told, m.Route.ID+": "+strings.Join(m.Needs, " and "))
+		misses = append(misses, m.Route.ID+": "+strings.Join(m.Needs, " and "))
 	}
-	return told
+	return misses
 }
 
 // TestNearMissesAreFew: with many routes that differ alike, the list stays short.

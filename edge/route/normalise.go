@@ -2,11 +2,11 @@ package route
 
 import "errors"
 
-// Why a path is refused; each is the client's fault (400).
+// The reasons to reject a path. All are client errors (400).
 var (
 	// ErrPathForm: it does not begin with "/" and is not "*".
 	ErrPathForm = errors.New("path does not begin with /")
-	// ErrPathEscape: a "%" without two hexadecimal digits behind it.
+	// ErrPathEscape: a "%" without two hexadecimal digits after it.
 	ErrPathEscape = errors.New("path has a malformed percent escape")
 	// ErrPathByte: a backslash, NUL or other control character, raw; or an
 	// encoded backslash or NUL. Servers disagree about what they mean.
@@ -18,14 +18,15 @@ var (
 	ErrPathDotParameter = errors.New("path has a dot segment with a parameter")
 )
 
-// What a byte of a path is. Numbers, not bits: one lookup, one compare.
+// The classes of bytes in a path. They are numbers, not bits, so a test is one lookup and one
+// comparison.
 const (
 	byteEncode byte = iota // is percent-encoded in the normal form
-	bytePlain              // pchar of RFC 3986 but for "." and "%"
+	bytePlain              // pchar of RFC 3986 except for "." and "%"
 	byteDot                // "."
 	byteSlash              // "/"
 	byteEscape             // "%"
-	byteRefuse             // control characters and the backslash
+	byteReject             // control characters and the backslash
 )
 
 // pathBytes classes every byte; unreserved marks RFC 3986's unreserved ones,
@@ -33,7 +34,7 @@ const (
 var pathBytes, unreserved = func() (class [256]byte, plain [256]bool) {
 	for c := range 256 {
 		if c < ' ' || c == 0x7f || c == '\\' {
-			class[c] = byteRefuse
+			class[c] = byteReject
 		}
 	}
 	for _, c := range []byte("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~") {
@@ -46,16 +47,15 @@ var pathBytes, unreserved = func() (class [256]byte, plain [256]bool) {
 	return class, plain
 }()
 
-// NormalisePath brings a request's path into its one normal form, which is
-// what routes match, what is forwarded, and what a rewrite makes of it again,
-// so that no two of them can mean different resources:
+// NormalisePath returns the normal form of a request's path. Matching, rewriting and
+// forwarding all use this form, so they cannot disagree about which resource is meant:
 //
 //   - dot segments are removed (RFC 3986, section 5.2.4) and repeated slashes
 //     merged; a final slash stays, and is left by a final dot segment;
 //   - escapes of unreserved characters are decoded ("%2e", "%7E", "%61") and
 //     the digits of the others written in upper case (RFC 3986, section 6.2.2);
-//     "%2F" stays encoded and never parts segments: decoded, it would let a
-//     client move what the route matched to another place at the upstream;
+//     "%2F" stays encoded and never separates segments: decoded, it would let a
+//     client move what the route matched to another path at the upstream;
 //   - bytes that RFC 3986 does not allow in a path (non-ASCII, quotes, braces)
 //     are percent-encoded.
 //
@@ -64,10 +64,7 @@ var pathBytes, unreserved = func() (class [256]byte, plain [256]bool) {
 // call. The returned string never points into it. Errors are the ErrPath*
 // values.
 func NormalisePath(buf []byte, path string) (normal string, newBuf []byte, err error) {
-	if isNormal(path) {
-		return path, buf, nil
-	}
-	if path == "*" {
+	if isNormal(path) || path == "*" {
 		return path, buf, nil
 	}
 	if path == "" || path[0] != '/' {
@@ -80,7 +77,7 @@ func NormalisePath(buf []byte, path string) (normal string, newBuf []byte, err e
 	return string(buf), buf, nil
 }
 
-// isNormal is strict: what it says no to gets the slow path, which decides.
+// isNormal is the fast path. If it returns false, appendNormal decides.
 func isNormal(path string) bool {
 	if path == "" || path[0] != '/' {
 		return false
@@ -93,8 +90,7 @@ func isNormal(path string) bool {
 				return false
 			}
 		case byteDot:
-			// Any segment that begins with a dot and has no letter behind its
-			// dots: rare enough to be sorted out by the slow path.
+			// Dot segments are rare enough to leave to the slow path.
 			if path[i-1] == '/' && dotSegment(path[i:]) {
 				return false
 			}
@@ -124,9 +120,8 @@ func dotSegment(rest string) bool {
 	return len(rest) == dots || rest[dots] == '/' || rest[dots] == ';'
 }
 
-// appendNormal appends the normal form of path, which begins with "/". Each
-// segment is written decoded first and judged then, so that an encoded dot is
-// a dot.
+// appendNormal appends the normal form of path, which begins with "/". Each segment is decoded
+// before it is checked, so an encoded dot counts as a dot.
 func appendNormal(out []byte, path string) ([]byte, error) {
 	const upperDigits = "0123456789ABCDEF"
 	out = append(out, '/')
@@ -165,7 +160,7 @@ func appendNormal(out []byte, path string) ([]byte, error) {
 	return endSegment(out, start, false)
 }
 
-// endSegment finishes the segment out[start:]: it is kept, with a slash behind
+// endSegment finishes the segment out[start:]: it is kept, with a slash after
 // it when one follows, or resolved when it is empty or a dot segment.
 func endSegment(out []byte, start int, slash bool) ([]byte, error) {
 	segment := out[start:]

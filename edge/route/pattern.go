@@ -23,8 +23,7 @@ type segment struct {
 	kind segmentKind
 	// text is the literal, or the source that two equal segments share.
 	text string
-	// set is the fast form of an expression like [0-9]+; nil when there is
-	// none, then regex decides.
+	// set is the fast form of an expression like [0-9]+. If it is nil, regex is used.
 	set   *byteSet
 	regex *regexp.Regexp
 }
@@ -32,7 +31,7 @@ type segment struct {
 // pattern is a parsed path pattern.
 type pattern struct {
 	segments []segment
-	// rest: "/**" follows the segments; the pattern "" has only that.
+	// rest is true if "/**" follows the segments, and for the pattern "".
 	rest bool
 }
 
@@ -64,7 +63,7 @@ func parsePattern(path string) (*pattern, error) {
 			return p, nil
 		}
 		if part == "" && i != len(parts)-1 {
-			return nil, errors.New("no empty segment but the last: repeated slashes never reach a route")
+			return nil, errors.New("no empty segment except the last: repeated slashes never reach a route")
 		}
 		s, err := parseSegment(part)
 		if err != nil {
@@ -109,21 +108,18 @@ func parseSegment(text string) (segment, error) {
 	var expression strings.Builder
 	source := text
 	for text != "" {
-		open := strings.IndexByte(text, '{')
-		if open < 0 {
-			open = len(text)
-		}
-		literal, err := parseLiteral(text[:open], false)
+		before, _, _ := strings.Cut(text, "{")
+		literal, err := parseLiteral(before, false)
 		if err != nil {
 			return segment{}, err
 		}
 		expression.WriteString(regexp.QuoteMeta(literal))
-		if text = text[open:]; text == "" {
+		if text = text[len(before):]; text == "" {
 			break
 		}
 		end := closingBrace(text)
 		name, regex, constrained := strings.Cut(text[1:end], ":")
-		if !validVariable(name) {
+		if !variablePattern.MatchString(name) {
 			return segment{}, errors.New("{name} or {name:regex}, the name 1 to 64 of a-z A-Z 0-9 _ -")
 		}
 		if !constrained {
@@ -149,22 +145,18 @@ func parseSegment(text string) (segment, error) {
 }
 
 func regexSegment(expression string) (segment, error) {
-	s := segment{kind: segmentRegex, text: expression, set: setOf(expression)}
-	var err error
-	if s.regex, err = compileWhole(expression); err != nil {
-		return segment{}, err
-	}
-	return s, nil
+	regex, err := compileWhole(expression)
+	return segment{kind: segmentRegex, text: expression, set: setOf(expression), regex: regex}, err
 }
 
 // parseLiteral brings literal text into the normal form that request paths
 // have. whole says that it is a segment of its own, so that dots matter.
 func parseLiteral(text string, whole bool) (string, error) {
 	if strings.Contains(text, "*") {
-		return "", errors.New("no * but in a last segment **: {name} takes one segment, /** the rest of a path")
+		return "", errors.New("no * except in a last segment **: {name} takes one segment, /** the rest of a path")
 	}
 	if !whole {
-		text = "x" + text // dots beside a variable are no dot segment
+		text = "x" + text // dots next to a variable are not a dot segment
 	}
 	normal, _, err := NormalisePath(nil, "/"+text)
 	if err != nil && !errors.Is(err, ErrPathAboveRoot) {
@@ -180,8 +172,8 @@ func parseLiteral(text string, whole bool) (string, error) {
 	return normal, nil
 }
 
-// closingBrace is the index of the brace that closes text[0]; splitPattern has
-// checked that there is one.
+// closingBrace returns the index of the brace that closes text[0]. splitPattern has checked
+// that it exists.
 func closingBrace(text string) int {
 	depth := 0
 	for i := range len(text) {
@@ -197,15 +189,7 @@ func closingBrace(text string) int {
 	return len(text) - 1
 }
 
-func validVariable(name string) bool {
-	for i := range len(name) {
-		c := name[i]
-		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '_' && c != '-' {
-			return false
-		}
-	}
-	return len(name) >= 1 && len(name) <= 64
-}
+var variablePattern = regexp.MustCompile(`^[\w-]{1,64}$`)
 
 // parseRegex checks an expression by itself, so that "a)|(b" cannot pass for
 // balanced within a larger one. The error says what is allowed.
@@ -253,21 +237,15 @@ type byteSet struct {
 	empty bool // matches "" too
 }
 
-// setOf returns nil when the expression is anything but one repeated class of
-// characters (or one literal character repeated).
+// setOf returns the set for an expression that is one repeated character class, and nil
+// otherwise.
 func setOf(expression string) *byteSet {
 	parsed, err := syntax.Parse(expression, syntax.Perl)
-	if err != nil {
-		return nil
-	}
-	if parsed.Op != syntax.OpPlus && parsed.Op != syntax.OpStar {
+	if err != nil || parsed.Op != syntax.OpPlus && parsed.Op != syntax.OpStar || parsed.Sub[0].Op != syntax.OpCharClass {
 		return nil
 	}
 	class := parsed.Sub[0]
 	set := &byteSet{empty: parsed.Op == syntax.OpStar}
-	if class.Op != syntax.OpCharClass {
-		return nil
-	}
 	for i := 0; i+1 < len(class.Rune); i += 2 {
 		for r := class.Rune[i]; r <= class.Rune[i+1] && r < 128; r++ {
 			set.bytes[r] = true
@@ -285,7 +263,7 @@ func (s *byteSet) match(text string) bool {
 	return s.empty || text != ""
 }
 
-// match reports whether the segment takes text, a segment of a path.
+// match reports whether the segment matches one segment of a path.
 func (s *segment) match(text string) bool {
 	switch {
 	case s.kind == segmentAny:
@@ -301,7 +279,7 @@ func (s *segment) match(text string) bool {
 
 // comparePatterns is negative when a is more specific than b: the first
 // segment that differs in kind decides (literal, expression, variable, "**"),
-// then a path that ends before one that goes on with "**".
+// then a path that ends before one that continues with "**".
 func comparePatterns(a, b *pattern) int {
 	for i := 0; ; i++ {
 		ka, kb := a.kindAt(i), b.kindAt(i)

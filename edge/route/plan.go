@@ -1,12 +1,13 @@
 package route
 
 import (
+	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Topology is where this edge stands among the zones.
+// Topology is this edge's location among the zones.
 type Topology struct {
 	Zone, Region string
 	// ZoneOrder is the configured order in which zones of other regions are
@@ -19,52 +20,51 @@ const Baseline = "baseline"
 
 // Group is one zone's part of one subset. It is immutable.
 type Group struct {
-	// Index is unique within the plan, 0 to Plan.Groups-1, so that callers
-	// can keep state beside the plan.
+	// Index is unique within the plan, from 0 to Plan.Groups-1, so callers can keep state per
+	// group.
 	Index        int
 	Zone, Region string
 	Local        bool // this edge's zone
-	Near         bool // in this edge's region, and not lost
-	Demoted      bool // demoted: its edges are dead and an endpoint of it failed
-	// Endpoints are the eligible ones with a weight, by id. Whether one is
-	// usable now, its Runtime says.
+	Near         bool // in this edge's region, and not demoted
+	Demoted      bool // all of the zone's edges are dead and one of its endpoints failed
+	// Endpoints are the eligible endpoints with a weight, sorted by id. Their Runtime says whether
+	// they are usable right now.
 	Endpoints []*federation.Endpoint
-	// Unhealthy are registered, have a weight and do not drain, but are
-	// unhealthy: only panic opens them. By id.
+	// Unhealthy are the unhealthy endpoints that have a weight and are not draining, sorted by id.
+	// Only panic mode uses them.
 	Unhealthy []*federation.Endpoint
-	// Draining is how many drain.
+	// Draining is the number of draining endpoints.
 	Draining int
-	// Weightless is how many have weight 0 and do not drain.
+	// Weightless is the number of other endpoints with weight 0.
 	Weightless int
-	// Weight is what the Endpoints' weights add up to, counting of a
-	// recovering one only its percentage; rounded up.
+	// Weight is the sum of the Endpoints' weights, rounded up. A recovering endpoint counts in
+	// part.
 	Weight int
 	// Full is the weight that counts as the zone's full capacity.
 	Full int
-	// Share, of 65536, is how many first choices the zone gets, except those of
-	// hashed requests. A lane's shares add up to 65536, or are all 0 when it has no
-	// endpoint.
+	// Share is the zone's part of 65536 first attempts, except for hashed requests. A lane's
+	// shares add up to 65536, or are all 0 if it has no endpoint.
 	Share uint32
 }
 
 // Lane is one subset of a service in every zone, in ladder order: this edge's
 // zone, other zones of its region, zones of other regions by the configured
-// order and then by name, and lost zones last. It is immutable.
+// order and then by name, and demoted zones last. It is immutable.
 type Lane struct {
 	// Subset is [Baseline] or the release's name.
 	Subset string
-	// SelectorHash is a hash of what selects the instances: edges whose documents
-	// differ find out by it that they mean different instances by one name.
+	// SelectorHash is a hash of the selector. Edges with different documents use it to notice that
+	// the same subset name means different instances.
 	SelectorHash uint64
 	// Groups are the zones in which an instance of the subset is registered.
 	Groups []*Group
 }
 
-// Single reports whether one instance is all that the lane has.
+// Single reports whether the lane has exactly one instance.
 func (l *Lane) Single() bool { return len(l.Groups) == 1 && len(l.Groups[0].Endpoints) == 1 }
 
-// first is the index of the group that the point falls on by the shares; -1
-// when no group has one.
+// first returns the index of the group that the point selects by share, or -1 if no group has
+// a share.
 func (l *Lane) first(point uint32) int {
 	point %= fullShare
 	for i, g := range l.Groups {
@@ -76,9 +76,9 @@ func (l *Lane) first(point uint32) int {
 	return -1
 }
 
-// firstBut is first, but when that is the group of the given zone, another near one by
-// weight: else all edges that leave their zone would turn to the same one.
-func (l *Lane) firstBut(point uint32, zone string) int {
+// firstExcept is like first, but replaces the given zone by another near one, chosen by
+// weight. Otherwise all edges that avoid a zone would turn to the same other one.
+func (l *Lane) firstExcept(point uint32, zone string) int {
 	first := l.first(point)
 	if first < 0 || l.Groups[first].Zone != zone {
 		return first
@@ -104,8 +104,8 @@ func (l *Lane) firstBut(point uint32, zone string) int {
 	return -1
 }
 
-// Plan is what requests to one service are decided on. It is a pure function
-// of its input, immutable and safe for concurrent use.
+// Plan holds the routing data of one service. It is a pure function of its input, immutable
+// and safe for concurrent use.
 type Plan struct {
 	Service string
 	// Lanes are the baseline's, then one for each release that covers the
@@ -130,13 +130,12 @@ type PlanInput struct {
 	Name    string                  // of the service
 	View    *federation.ServiceView // nil: no instance
 	Service *federation.Service     // nil: no document
-	// Releases are all of the configuration: a tag that is none of them is
-	// unknown.
+	// Releases are all configured releases. Any other tag is unknown.
 	Releases []*federation.Release
 	Topology *Topology
 	Demoted  map[string]bool // demoted zones
-	// HighWater is this service's, fed and read here; nil: full capacity is the
-	// weight registered now, without what drains.
+	// HighWater is the service's capacity history, which NewPlan updates. If it is nil, full
+	// capacity is the registered weight without draining instances.
 	HighWater *HighWater
 	Now       time.Time
 }
@@ -144,9 +143,9 @@ type PlanInput struct {
 // NewPlan works out lanes, ladder order and shares. One pass over the
 // endpoints serves all lanes.
 //
-// The baseline is what the service's selector picks. A service without one is
-// baseline as a whole as long as no release covers it; once one does, the
-// baseline is empty, since nobody said what untagged requests are to get.
+// The service's selector defines the baseline. Without a selector, all instances are the
+// baseline unless a release covers the service. In that case the baseline is empty, because
+// nothing says which instances untagged requests should get.
 func NewPlan(in PlanInput) *Plan {
 	b := newPlanBuilder(&in)
 	if in.View != nil {
@@ -176,14 +175,8 @@ func NewPlan(in PlanInput) *Plan {
 	return p
 }
 
-// known reports whether the tag is a release's. Only tags whose release does
-// not cover the service come here, so looking through the list costs less than
-// a set of all names in the plan of each of many services.
+// known reports whether a release has this tag. It is only called for tags that do not cover
+// the service, so a linear search is cheaper than a set in every service's plan.
 func (p *Plan) known(tag string) bool {
-	for _, r := range p.releases {
-		if r.Name == tag {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.releases, func(r *federation.Release) bool { return r.Name == tag })
 }

@@ -27,7 +27,7 @@ type planBuilder struct {
 }
 
 type laneDraft struct {
-	subset   string
+	name     string              // of the release; empty for the baseline
 	release  *federation.Release // nil: the baseline
 	selector federation.Selector
 	empty    bool    // nothing is selected
@@ -50,11 +50,10 @@ func newPlanBuilder(in *PlanInput) *planBuilder {
 	b := &planBuilder{in: in, lanes: make([]laneDraft, 1, 4)}
 	for _, r := range in.Releases {
 		if selector, covers := r.Services[in.Name]; covers {
-			b.lanes = append(b.lanes, laneDraft{subset: r.Name, release: r, selector: selector})
+			b.lanes = append(b.lanes, laneDraft{name: r.Name, release: r, selector: selector})
 		}
 	}
 	baseline := &b.lanes[0]
-	baseline.subset = Baseline
 	if in.Service != nil && in.Service.Baseline != nil {
 		baseline.selector = *in.Service.Baseline
 	} else {
@@ -63,7 +62,7 @@ func newPlanBuilder(in *PlanInput) *planBuilder {
 	return b
 }
 
-// sort finds the groups of every endpoint and adds the groups up.
+// sort assigns each endpoint to its groups and sums their weights.
 func (b *planBuilder) sort(endpoints []*federation.Endpoint) {
 	b.endpoints = endpoints
 	b.eligible = make([]member, 0, len(endpoints))
@@ -153,8 +152,8 @@ func (b *planBuilder) gather() {
 	}
 }
 
-// measure finds the weight that is full capacity of each group: what the
-// operator declared of the baseline, else what its history says.
+// measure sets each group's full capacity: the baseline's zone_capacity if it is configured,
+// and otherwise the value from its history.
 func (b *planBuilder) measure() {
 	water := b.in.HighWater
 	if water != nil {
@@ -167,7 +166,7 @@ func (b *planBuilder) measure() {
 			g.full = g.usableWeight + g.unhealthyWeight
 		}
 		if water != nil && !l.empty {
-			water.observe(b.in.Now, l.key(), l.selector, groups)
+			water.observe(b.in.Now, l.name, l.selector, groups)
 		}
 		if l.release != nil || b.in.Service == nil {
 			continue
@@ -194,17 +193,8 @@ func (b *planBuilder) groups(l *laneDraft) []*groupDraft {
 	return drafts
 }
 
-// key names the lane's history; a release may be called "baseline", but never
-// nothing.
-func (l *laneDraft) key() string {
-	if l.release == nil {
-		return ""
-	}
-	return l.subset
-}
-
-// selects is a hash of the lane's selector, the same at every edge.
-func (l *laneDraft) selects() uint64 {
+// selectorHash returns a hash of the lane's selector that is the same on every edge.
+func (l *laneDraft) selectorHash() uint64 {
 	hash := fnv.New64a()
 	fmt.Fprintf(hash, "%t %q", l.empty, l.selector.Version)
 	for _, tag := range slices.Sorted(maps.Keys(l.selector.Tags)) {
@@ -213,20 +203,20 @@ func (l *laneDraft) selects() uint64 {
 	return hash.Sum64()
 }
 
-// lane puts the groups of a lane in ladder order and shares requests out.
+// lane sorts a lane's groups into ladder order and computes their shares.
 func (b *planBuilder) lane(l *laneDraft) *Lane {
 	drafts := b.groups(l)
 	slices.SortFunc(drafts, func(x, y *groupDraft) int {
 		return cmp.Or(
-			boolCompare(x.Demoted, y.Demoted),
-			-boolCompare(x.Local, y.Local),
-			-boolCompare(x.Region == b.in.Topology.Region, y.Region == b.in.Topology.Region),
+			oneIf(x.Demoted)-oneIf(y.Demoted),
+			oneIf(y.Local)-oneIf(x.Local),
+			oneIf(y.Region == b.in.Topology.Region)-oneIf(x.Region == b.in.Topology.Region),
 			cmp.Compare(b.rank(x.Zone), b.rank(y.Zone)),
 			cmp.Compare(x.Zone, y.Zone),
 		)
 	})
-	lane := &Lane{Subset: l.subset, SelectorHash: l.selects(), Groups: make([]*Group, len(drafts))}
-	groups := make([]Group, len(drafts)) // apart from the drafts, which need not live on
+	lane := &Lane{Subset: cmp.Or(l.name, Baseline), SelectorHash: l.selectorHash(), Groups: make([]*Group, len(drafts))}
+	groups := make([]Group, len(drafts)) // copies, so that the drafts can be freed
 	for i, share := range shares(drafts) {
 		d := drafts[i]
 		d.Share = share
@@ -237,7 +227,7 @@ func (b *planBuilder) lane(l *laneDraft) *Lane {
 	return lane
 }
 
-// rank is a zone's place in the configured order.
+// rank returns a zone's position in the configured order.
 func (b *planBuilder) rank(zone string) int {
 	if at := slices.Index(b.in.Topology.ZoneOrder, zone); at >= 0 {
 		return at
@@ -245,44 +235,29 @@ func (b *planBuilder) rank(zone string) int {
 	return len(b.in.Topology.ZoneOrder)
 }
 
-// boolCompare puts false before true.
-func boolCompare(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
-// interner numbers names in the order of their first use. Hashing costs more
-// than comparing a few, and a stranger may register many.
+// interner numbers names in order of first use. Comparing a few names is cheaper than
+// hashing, but a client may register many, so later names go into a map.
 type interner struct {
-	names []string
-	many  map[string]int32
+	first []string // up to fewNames
+	rest  map[string]int32
 }
 
-// fewNames is up to how many names are compared.
 const fewNames = 8
 
 func (n *interner) index(name string) (index int32, isNew bool) {
-	if n.many != nil {
-		if at, found := n.many[name]; found {
-			return at, false
-		}
-	} else if at := slices.Index(n.names, name); at >= 0 {
+	if at := slices.Index(n.first, name); at >= 0 {
 		return int32(at), false
 	}
-	index = int32(len(n.names))
-	n.names = append(n.names, name)
-	if n.many != nil {
-		n.many[name] = index
-	} else if len(n.names) > fewNames {
-		n.many = make(map[string]int32)
-		for at, known := range n.names {
-			n.many[known] = int32(at)
-		}
+	if at, found := n.rest[name]; found {
+		return at, false
+	}
+	switch index = int32(len(n.first) + len(n.rest)); {
+	case index < fewNames:
+		n.first = append(n.first, name)
+	case n.rest == nil:
+		n.rest = map[string]int32{name: index}
+	default:
+		n.rest[name] = index
 	}
 	return index, true
 }

@@ -7,27 +7,25 @@ package route
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Bounds of what a route may say, so that a table's memory and the time of
-// one match stay bounded by the number of routes.
+// Limits of a route. They bound a table's memory and matching time by the number of routes.
 const (
-	MaxPathLength     = 2048 // bytes of a path pattern
-	MaxSegments       = 64   // segments of a path pattern
-	MaxRegexLength    = 512  // bytes of one regular expression
-	MaxMatchers       = 16   // header matchers, and query matchers, of a route
-	MaxMatchLength    = 1024 // bytes of an exact value
-	MaxMethods        = 32   // methods of a route
-	MaxMethodLength   = 32   // bytes of a method
-	MaxPriority       = 1_000_000
-	maxMatchName      = 128
-	maxHostLength     = 253
-	maxHostLabel      = 63
-	wildcardHostStart = "*."
+	MaxPathLength   = 2048 // bytes of a path pattern
+	MaxSegments     = 64   // segments of a path pattern
+	MaxRegexLength  = 512  // bytes of one regular expression
+	MaxMatchers     = 16   // header matchers, and query matchers, of a route
+	MaxMatchLength  = 1024 // bytes of an exact value
+	MaxMethods      = 32   // methods of a route
+	MaxMethodLength = 32   // bytes of a method
+	MaxPriority     = 1_000_000
+	maxMatchName    = 128
+	maxHostLength   = 253
 )
 
 // TagMode says whose release tags count on a route.
@@ -35,13 +33,13 @@ type TagMode uint8
 
 // The tag modes.
 const (
-	// TagsAny admits the tag of any request: the zero value and the default.
+	// TagsAny accepts the tag of any request: the zero value and the default.
 	TagsAny TagMode = iota
-	// TagsTrusted admits tags of requests from trusted peers only.
+	// TagsTrusted accepts tags of requests from trusted peers only.
 	TagsTrusted
 )
 
-// String is the word used in documents: "any" or "trusted".
+// String returns the word used in documents: "any" or "trusted".
 func (m TagMode) String() string {
 	switch m {
 	case TagsAny:
@@ -53,7 +51,7 @@ func (m TagMode) String() string {
 	}
 }
 
-// Route says which requests it takes and which service answers them.
+// Route describes a set of requests and names the service that answers them.
 type Route struct {
 	// ID names the route in logs, metrics and errors; see
 	// [federation.ValidName].
@@ -63,7 +61,7 @@ type Route struct {
 	// below example.com at any depth, but not example.com itself. Letter case
 	// and a final dot are ignored. It never holds a port.
 	Host string
-	// Path is a pattern of segments parted by "/":
+	// Path is a pattern of segments separated by "/":
 	//
 	//	""                      any path, also the "*" of OPTIONS
 	//	/users                  exactly this; "/users/" is another path
@@ -77,8 +75,8 @@ type Route struct {
 	// decoded; patterns meet paths in the normal form of [NormalisePath], so
 	// an expression sees "%20" where the path has an encoded space.
 	Path string
-	// Methods are the methods that it takes, as RFC 9110 spells them (upper
-	// case); none: every method. GET does not include HEAD.
+	// Methods are in upper case, as in RFC 9110. Empty means every method. GET does not include
+	// HEAD.
 	Methods []string
 	// Headers and Query must all match.
 	Headers []Match
@@ -105,8 +103,7 @@ type Match struct {
 	Exact string
 	// Regex is an RE2 expression that must match the value whole.
 	Regex string
-	// Present: true wants the name to be there with any value, false wants it
-	// to be absent.
+	// Present requires the name to be there with any value (true), or to be absent (false).
 	Present *bool
 }
 
@@ -114,121 +111,104 @@ type Match struct {
 // wrong with the route. Fields are named "path", "methods[1]",
 // "headers[0].regex".
 func (r *Route) Validate() error {
+	_, err := r.compile()
+	return err
+}
+
+// compiledRoute is a valid route, ready to be inserted into a table.
+type compiledRoute struct {
+	*Route
+	conditions
+	index    int // in NewTable's argument
+	host     string
+	wildcard bool
+	pattern  *pattern
+}
+
+func (r *Route) compile() (c compiledRoute, err error) {
 	var wrong federation.FieldErrors
-	add := func(field, found, allowed string) {
-		wrong = append(wrong, federation.FieldError{Field: field, Found: found, Allowed: allowed})
-	}
+	c.Route = r
 	if !federation.ValidName(r.ID) {
-		add("id", federation.Quote(r.ID), "1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
+		wrong.Add("id", federation.Quote(r.ID), "1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
 	}
-	if _, _, err := parseHost(r.Host); err != nil {
-		add("host", federation.Quote(r.Host), err.Error())
+	if !c.parseHost() {
+		wrong.Add("host", federation.Quote(r.Host), `a host name without port ("api.example.com", non-ASCII names in their xn-- form), "*.example.com", an IP address or "*"`)
 	}
-	if _, err := parsePattern(r.Path); err != nil {
-		add("path", federation.Quote(r.Path), err.Error())
+	if c.pattern, err = parsePattern(r.Path); err != nil {
+		wrong.Add("path", federation.Quote(r.Path), err.Error())
 	}
 	if len(r.Methods) > MaxMethods {
-		add("methods", strconv.Itoa(len(r.Methods))+" methods", "at most "+strconv.Itoa(MaxMethods))
+		wrong.Add("methods", strconv.Itoa(len(r.Methods))+" methods", "at most "+strconv.Itoa(MaxMethods))
 	}
 	for i, method := range r.Methods {
 		if !validMethod(method) {
-			add(fmt.Sprintf("methods[%d]", i), federation.Quote(method), "a method in upper case, like GET, but not CONNECT")
+			wrong.Add(fmt.Sprintf("methods[%d]", i), federation.Quote(method), "a method in upper case, like GET, but not CONNECT")
 		}
 	}
-	validateMatches(add, "headers", r.Headers, true)
-	validateMatches(add, "query", r.Query, false)
+	c.headers = compileMatches(&wrong, "headers", r.Headers)
+	c.query = compileMatches(&wrong, "query", r.Query)
 	if r.Priority < -MaxPriority || r.Priority > MaxPriority {
-		add("priority", strconv.Itoa(r.Priority), fmt.Sprintf("%d to %d", -MaxPriority, MaxPriority))
+		wrong.Add("priority", strconv.Itoa(r.Priority), fmt.Sprintf("%d to %d", -MaxPriority, MaxPriority))
 	}
 	if r.Tags > TagsTrusted {
-		add("tags", strconv.Itoa(int(r.Tags)), "any or trusted")
+		wrong.Add("tags", strconv.Itoa(int(r.Tags)), "any or trusted")
 	}
-	if len(wrong) > 0 {
-		return wrong
-	}
-	return nil
+	return c, wrong.Err()
 }
 
-func validateMatches(add func(field, found, allowed string), field string, matches []Match, header bool) {
+// compileMatches compiles the matchers of a field, which is "headers" or "query".
+func compileMatches(wrong *federation.FieldErrors, field string, matches []Match) (compiled []matcher) {
 	if len(matches) > MaxMatchers {
-		add(field, strconv.Itoa(len(matches))+" matchers", "at most "+strconv.Itoa(MaxMatchers))
-		return
+		wrong.Add(field, strconv.Itoa(len(matches))+" matchers", "at most "+strconv.Itoa(MaxMatchers))
+		return nil
 	}
 	for i, m := range matches {
 		at := fmt.Sprintf("%s[%d]", field, i)
-		if header && !token(m.Name) || m.Name == "" || len(m.Name) > maxMatchName {
-			add(at+".name", federation.Quote(m.Name), fmt.Sprintf("a name of 1 to %d bytes", maxMatchName))
+		if field == "headers" && !tokenPattern.MatchString(m.Name) || m.Name == "" || len(m.Name) > maxMatchName {
+			wrong.Add(at+".name", federation.Quote(m.Name), fmt.Sprintf("a name of 1 to %d bytes", maxMatchName))
 		}
-		set := 0
-		if m.Exact != "" {
-			set++
-		}
-		if m.Regex != "" {
-			set++
-		}
-		if m.Present != nil {
-			set++
-		}
-		if set != 1 {
-			add(at, strconv.Itoa(set)+" conditions", "one of exact, regex and present")
+		if set := oneIf(m.Exact != "") + oneIf(m.Regex != "") + oneIf(m.Present != nil); set != 1 {
+			wrong.Add(at, strconv.Itoa(set)+" conditions", "one of exact, regex and present")
 		}
 		if len(m.Exact) > MaxMatchLength {
-			add(at+".exact", federation.Quote(m.Exact), fmt.Sprintf("at most %d bytes", MaxMatchLength))
+			wrong.Add(at+".exact", federation.Quote(m.Exact), fmt.Sprintf("at most %d bytes", MaxMatchLength))
 		}
-		if m.Regex != "" {
-			if _, err := parseRegex(m.Regex); err != nil {
-				add(at+".regex", federation.Quote(m.Regex), err.Error())
-			}
+		c, err := newMatcher(m, field == "headers")
+		if err != nil {
+			wrong.Add(at+".regex", federation.Quote(m.Regex), err.Error())
 		}
+		compiled = append(compiled, c)
 	}
+	return compiled
 }
 
-// parseHost splits a route's host into the name in lower case and whether it
-// stands for the names below it. Any host is "", false. The error says what is
-// allowed.
-func parseHost(host string) (name string, wildcard bool, err error) {
-	if host == "" || host == "*" {
-		return "", false, nil
+func oneIf(condition bool) int {
+	if condition {
+		return 1
 	}
-	allowed := fmt.Errorf(`a host name without port ("api.example.com", non-ASCII names in their xn-- form), "*.example.com", an IP address or "*"`)
-	if strings.HasPrefix(host, "[") {
-		inner, closed := strings.CutSuffix(host[1:], "]")
-		addr, parseErr := netip.ParseAddr(inner)
-		if !closed || parseErr != nil || !addr.Is6() || addr.Zone() != "" {
-			return "", false, allowed
-		}
-		return strings.ToLower(host), false, nil
+	return 0
+}
+
+var (
+	hostPattern  = regexp.MustCompile(`^[\w-]{1,63}(\.[\w-]{1,63})*$`)
+	tokenPattern = regexp.MustCompile("^[\\w!#$%&'*+.^`|~-]+$") // RFC 9110, section 5.6.2
+)
+
+// parseHost sets host, in lower case and empty for any host, and wildcard. It reports whether Host is valid.
+func (c *compiledRoute) parseHost() bool {
+	if c.Host == "" || c.Host == "*" {
+		return true
 	}
-	name, wildcard = strings.CutPrefix(host, wildcardHostStart)
-	name = strings.ToLower(strings.TrimSuffix(name, "."))
-	if len(name) == 0 || len(name) > maxHostLength {
-		return "", false, allowed
+	c.host, c.wildcard = strings.CutPrefix(strings.ToLower(c.Host), "*.")
+	if c.Host[0] == '[' {
+		inner, closed := strings.CutSuffix(c.Host[1:], "]")
+		addr, err := netip.ParseAddr(inner)
+		return closed && err == nil && addr.Is6() && addr.Zone() == ""
 	}
-	for label := range strings.SplitSeq(name, ".") {
-		if len(label) == 0 || len(label) > maxHostLabel {
-			return "", false, allowed
-		}
-		for i := range len(label) {
-			if c := label[i]; (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' {
-				return "", false, allowed
-			}
-		}
-	}
-	return name, wildcard, nil
+	c.host = strings.TrimSuffix(c.host, ".")
+	return len(c.host) <= maxHostLength && hostPattern.MatchString(c.host)
 }
 
 func validMethod(method string) bool {
-	return token(method) && len(method) <= MaxMethodLength && method == strings.ToUpper(method) && method != "CONNECT"
-}
-
-// token is RFC 9110, section 5.6.2.
-func token(text string) bool {
-	for i := range len(text) {
-		c := text[i]
-		alphanumeric := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !alphanumeric && strings.IndexByte("!#$%&'*+-.^_`|~", c) < 0 {
-			return false
-		}
-	}
-	return text != ""
+	return tokenPattern.MatchString(method) && len(method) <= MaxMethodLength && method == strings.ToUpper(method) && method != "CONNECT"
 }

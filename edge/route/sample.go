@@ -5,10 +5,9 @@ import (
 	"strings"
 )
 
-// SamplePath is a path that a valid pattern matches, for showing what becomes
-// of one: a variable stands for its name, and an expression for something short
-// that it matches, or for its source where none is found. A pattern with "/**"
-// gets one more segment, and the pattern "" is "/".
+// SamplePath returns an example of a path that a valid pattern matches. A variable becomes its
+// name. An expression becomes a short match, or stays as it is if none is found. "/**" becomes
+// one more segment, and the pattern "" becomes "/".
 func SamplePath(path string) string {
 	p, err := parsePattern(path)
 	if err != nil || path == "" {
@@ -40,8 +39,8 @@ func SamplePath(path string) string {
 	return sample.String()
 }
 
-// sampleOf is about the shortest text that an expression matches, as far as
-// its anchors and word boundaries allow.
+// sampleOf returns a short text that an expression matches. It ignores anchors and word
+// boundaries.
 func sampleOf(e *syntax.Regexp) string {
 	switch e.Op {
 	case syntax.OpLiteral:
@@ -50,9 +49,7 @@ func sampleOf(e *syntax.Regexp) string {
 		return string(sampleRune(e.Rune))
 	case syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return "x"
-	case syntax.OpCapture, syntax.OpPlus:
-		return sampleOf(e.Sub[0])
-	case syntax.OpAlternate:
+	case syntax.OpCapture, syntax.OpPlus, syntax.OpAlternate:
 		return sampleOf(e.Sub[0])
 	case syntax.OpRepeat:
 		return strings.Repeat(sampleOf(e.Sub[0]), e.Min)

@@ -2,8 +2,8 @@ package route
 
 import "slices"
 
-// fullShare is all of a lane's requests; wholeHealth is a zone with nothing
-// lost, in finer steps, for what is left when little is healthy anywhere.
+// fullShare stands for all of a lane's requests, and wholeHealth for a fully healthy zone.
+// Health has finer steps, which matter when little is healthy anywhere.
 const (
 	fullShare   = 1 << 16
 	wholeHealth = 1 << 20
@@ -16,21 +16,20 @@ const (
 	overprovisionedOf = 10
 )
 
-// shares gives each group, in ladder order, its part of 65536 first choices:
-// Envoy's priority load, in finer steps than its percents. A group's health is
-// its healthy weight times 1.4 by its full weight, at most 1. The first gets as
-// much as its health, each next one as much of the rest; when all together are
-// below 1, each is scaled up in proportion. What rounding leaves goes to the
-// first that has an endpoint, as in Envoy.
+// shares divides 65536 first attempts among groups in ladder order, like Envoy's priority load
+// but in finer steps. A group's health is 1.4 times its healthy weight divided by its full
+// weight, at most 1. Each group in turn gets a share equal to its health, until nothing is
+// left. If the total health is below 1, all shares are scaled up. As in Envoy, the rounding
+// remainder goes to the first group with an endpoint.
 // https://www.envoyproxy.io/docs/envoy/latest/intro/arch_overview/upstream/load_balancing/priority
 func shares(groups []*groupDraft) []uint32 {
-	// A lost zone is asked only where nothing else is left: what it still has
-	// of endpoints is what nobody has tried yet.
-	leave := slices.ContainsFunc(groups, func(g *groupDraft) bool { return !g.Demoted && len(g.Endpoints) > 0 })
+	// A demoted zone gets a share only if no other zone has endpoints. Its remaining endpoints
+	// look healthy only because nobody has tried them yet.
+	skipDemoted := slices.ContainsFunc(groups, func(g *groupDraft) bool { return !g.Demoted && len(g.Endpoints) > 0 })
 	health := make([]int64, len(groups))
 	total := int64(0)
 	for i, g := range groups {
-		if g.Demoted && leave {
+		if g.Demoted && skipDemoted {
 			continue
 		}
 		health[i] = g.health()
@@ -40,24 +39,19 @@ func shares(groups []*groupDraft) []uint32 {
 	if total == 0 {
 		return given
 	}
-	rest, first := int64(fullShare), -1
+	rest := int64(fullShare)
 	for i, h := range health {
-		if h == 0 {
-			continue
-		}
-		if first < 0 {
-			first = i
-		}
 		share := min(rest, h*fullShare/min(total, wholeHealth))
 		given[i] = uint32(share)
 		rest -= share
 	}
+	first := slices.IndexFunc(health, func(h int64) bool { return h > 0 })
 	given[first] += uint32(rest)
 	return given
 }
 
-// health is of wholeHealth; at least 1 with an endpoint, so that the last one
-// left of many still takes what nobody else can.
+// health returns the group's health, from 0 to wholeHealth. With any endpoint it is at least
+// 1, so that the last of many endpoints still gets the requests that no other can take.
 func (g *groupDraft) health() int64 {
 	if len(g.Endpoints) == 0 {
 		return 0

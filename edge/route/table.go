@@ -23,13 +23,13 @@ const MaxRoutes = 1_000_000
 // the number of routes. Each node is visited at most once per match.
 type Table struct {
 	exact    map[string]*node // by host name
-	wildcard map[string]*node // by the name behind "*."
+	wildcard map[string]*node // by the name after "*."
 	any      *node            // routes for any host
 	methods  methodTable
 	order    []int32 // index in NewTable's argument by rank
 }
 
-// rankNone is behind every route.
+// rankNone ranks after every route.
 const rankNone = int32(math.MaxInt32)
 
 // node stands for a prefix of segments. It is one cache line: with thousands of
@@ -37,14 +37,14 @@ const rankNone = int32(math.MaxInt32)
 type node struct {
 	// best is the lowest rank at or below this node.
 	best int32
-	// ends are the routes whose pattern ends here, rests those that go on
-	// with "**"; both sorted by rank.
+	// ends are the routes whose pattern ends here, and rests those that continue with "**". Both
+	// are sorted by rank.
 	ends     []candidate
 	rests    []candidate
 	children *children // nil: none
 }
 
-// children are what a path may go on with.
+// children are the segments that may follow a node.
 type children struct {
 	literals literalChildren
 	patterns []patternChild
@@ -62,7 +62,7 @@ type candidate struct {
 	conditions *conditions // nil: none
 }
 
-// conditions are what a route asks for beyond host, path and method.
+// conditions are a route's header and query matchers.
 type conditions struct {
 	headers []matcher
 	query   []matcher
@@ -78,7 +78,7 @@ type conditions struct {
 //  2. the more specific Host: exact, then "*." with more labels, then any;
 //  3. the more specific Path: the first segment from the left that differs in
 //     kind decides, literal before expression before {name} before "**", and
-//     a path that ends before one that goes on with "**";
+//     a path that ends before one that continues with "**";
 //  4. one with Methods before one without;
 //  5. more header and query matchers;
 //  6. the smaller ID in byte order.
@@ -104,7 +104,7 @@ func NewTable(routes []Route) (*Table, error) {
 		c := &compiled[rank]
 		t.order[rank] = int32(c.index)
 		if err := t.insert(c, int32(rank)); err != nil {
-			errs = append(errs, fmt.Errorf("route %q: %w", c.route.ID, err))
+			errs = append(errs, fmt.Errorf("route %q: %w", c.ID, err))
 		}
 	}
 	if len(errs) > 0 {
@@ -113,41 +113,20 @@ func NewTable(routes []Route) (*Table, error) {
 	return t, nil
 }
 
-// compiledRoute is a route on its way into the table.
-type compiledRoute struct {
-	route    *Route
-	index    int
-	host     string
-	wildcard bool
-	pattern  *pattern
-}
-
 func compileRoutes(routes []Route) ([]compiledRoute, error) {
-	compiled := make([]compiledRoute, 0, len(routes))
-	seen := make(map[string]struct{}, len(routes))
+	compiled := make([]compiledRoute, len(routes))
+	seen := make(map[string]bool, len(routes))
 	var errs []error
 	for i := range routes {
-		r := &routes[i]
-		if err := r.Validate(); err != nil {
-			errs = append(errs, fmt.Errorf("route %s: %w", federation.Quote(r.ID), err))
-			continue
+		c, err := routes[i].compile()
+		if err == nil && seen[c.ID] {
+			err = federation.FieldErrors{{Field: "id", Found: "an id that is taken", Allowed: "one route per id"}}
 		}
-		if _, twice := seen[r.ID]; twice {
-			errs = append(errs, fmt.Errorf("route %s: %w", federation.Quote(r.ID), federation.FieldErrors{
-				{Field: "id", Found: "an id that is taken", Allowed: "one route per id"},
-			}))
-			continue
+		if err != nil {
+			errs = append(errs, fmt.Errorf("route %s: %w", federation.Quote(c.ID), err))
 		}
-		seen[r.ID] = struct{}{}
-		c := compiledRoute{route: r, index: i}
-		var hostErr, pathErr error
-		c.host, c.wildcard, hostErr = parseHost(r.Host)
-		c.pattern, pathErr = parsePattern(r.Path)
-		if err := errors.Join(hostErr, pathErr); err != nil {
-			errs = append(errs, fmt.Errorf("route %s: %w", federation.Quote(r.ID), err))
-			continue
-		}
-		compiled = append(compiled, c)
+		c.index, seen[c.ID] = i, true
+		compiled[i] = c
 	}
 	return compiled, errors.Join(errs...)
 }
@@ -165,20 +144,13 @@ func (c *compiledRoute) hostRank() int {
 }
 
 func compareCompiled(a, b compiledRoute) int {
-	noMethods := func(c compiledRoute) int {
-		if len(c.route.Methods) == 0 {
-			return 1
-		}
-		return 0
-	}
-	matchers := func(c compiledRoute) int { return len(c.route.Headers) + len(c.route.Query) }
 	return cmp.Or(
-		cmp.Compare(b.route.Priority, a.route.Priority),
+		cmp.Compare(b.Priority, a.Priority),
 		cmp.Compare(a.hostRank(), b.hostRank()),
 		comparePatterns(a.pattern, b.pattern),
-		cmp.Compare(noMethods(a), noMethods(b)),
-		cmp.Compare(matchers(b), matchers(a)),
-		cmp.Compare(a.route.ID, b.route.ID),
+		oneIf(len(a.Methods) == 0)-oneIf(len(b.Methods) == 0),
+		cmp.Compare(len(b.Headers)+len(b.Query), len(a.Headers)+len(a.Query)),
+		cmp.Compare(a.ID, b.ID),
 	)
 }
 
@@ -186,7 +158,7 @@ func compareCompiled(a, b compiledRoute) int {
 // lists stay sorted.
 func (t *Table) insert(c *compiledRoute, rank int32) error {
 	leaf := candidate{rank: rank}
-	for i, method := range c.route.Methods {
+	for i, method := range c.Methods {
 		bit := t.methods.add(method)
 		if bit == 0 {
 			return federation.FieldErrors{{
@@ -196,15 +168,8 @@ func (t *Table) insert(c *compiledRoute, rank int32) error {
 		}
 		leaf.methods |= bit
 	}
-	if len(c.route.Headers)+len(c.route.Query) > 0 {
-		var err error
-		leaf.conditions = new(conditions)
-		if leaf.conditions.headers, err = newMatchers(c.route.Headers, true); err != nil {
-			return err
-		}
-		if leaf.conditions.query, err = newMatchers(c.route.Query, false); err != nil {
-			return err
-		}
+	if len(c.Headers)+len(c.Query) > 0 {
+		leaf.conditions = new(c.conditions)
 	}
 	n := t.root(c)
 	n.best = min(n.best, rank)
@@ -218,18 +183,6 @@ func (t *Table) insert(c *compiledRoute, rank int32) error {
 		n.ends = append(n.ends, leaf)
 	}
 	return nil
-}
-
-func newMatchers(matches []Match, header bool) ([]matcher, error) {
-	var out []matcher
-	for _, m := range matches {
-		compiled, err := newMatcher(m, header)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, compiled)
-	}
-	return out, nil
 }
 
 func (t *Table) root(c *compiledRoute) *node {

@@ -2,12 +2,12 @@ package route
 
 import "strings"
 
-// search is one match under way; it lives on the caller's stack.
+// search is the state of one match. It lives on the caller's stack.
 type search struct {
 	in     *Input
 	method MethodSet // 0: a method that no route names
 	best   int32     // lowest rank that matched so far
-	allow  MethodSet // methods of the routes that match but for the method
+	allow  MethodSet // methods of the routes that match except for the method
 
 	// The header asked for last: neighbouring routes often ask for the same.
 	headerName    string
@@ -15,10 +15,9 @@ type search struct {
 	headerPresent bool
 }
 
-// Match returns the index, in NewTable's argument, of the route that gets the
-// request. With MethodNotAllowed, allow is what [Table.Allow] spells out. It
-// does not allocate, save for decoding an escaped query parameter that an
-// expression is matched against.
+// Match returns the index, in NewTable's argument, of the route for a request. With
+// MethodNotAllowed, pass allow to [Table.Allow]. It allocates only to decode an escaped query
+// parameter for a regular expression.
 func (t *Table) Match(in *Input) (index int, allow MethodSet, result Result) {
 	s := search{in: in, method: t.methods.bit(in.Method), best: rankNone}
 	if len(t.exact) > 0 || len(t.wildcard) > 0 {
@@ -80,9 +79,9 @@ func (s *search) start(root *node) {
 	s.walk(root, path[1:], true)
 }
 
-// walk searches below n for the rest of the path. more says that at least one
-// segment follows, which may be empty. The most specific branch goes first:
-// what it finds spares looking into branches of higher rank.
+// walk searches below n for the rest of the path. more is true if at least one segment
+// follows, which may be empty. The most specific branch goes first, so that its match prunes
+// the others.
 func (s *search) walk(n *node, rest string, more bool) {
 	if n.best >= s.best {
 		return
@@ -111,7 +110,7 @@ func (s *search) walk(n *node, rest string, more bool) {
 	s.try(n.rests)
 }
 
-// try judges routes whose host and path match, best rank first.
+// try tests routes whose host and path match, best rank first.
 func (s *search) try(candidates []candidate) {
 	for i := range candidates {
 		c := &candidates[i]
@@ -119,40 +118,40 @@ func (s *search) try(candidates []candidate) {
 			return
 		}
 		if c.methods != 0 && c.methods&s.method == 0 {
-			if c.methods&^s.allow != 0 && s.takes(c) {
+			if c.methods&^s.allow != 0 && s.matchConditions(c) {
 				s.allow |= c.methods
 			}
 			continue
 		}
-		if s.takes(c) {
+		if s.matchConditions(c) {
 			s.best = c.rank
 			return
 		}
 	}
 }
 
-// takes judges the header and query matchers.
-func (s *search) takes(c *candidate) bool {
+// matchConditions tests the header and query matchers.
+func (s *search) matchConditions(c *candidate) bool {
 	if c.conditions == nil {
 		return true
 	}
 	for i := range c.conditions.headers {
-		if !s.takesHeader(&c.conditions.headers[i]) {
+		if !s.matchHeader(&c.conditions.headers[i]) {
 			return false
 		}
 	}
 	for i := range c.conditions.query {
-		if !c.conditions.query[i].takeQuery(s.in.Query) {
+		if !c.conditions.query[i].matchQuery(s.in.Query) {
 			return false
 		}
 	}
 	return true
 }
 
-func (s *search) takesHeader(m *matcher) bool {
+func (s *search) matchHeader(m *matcher) bool {
 	if s.headerName != m.name {
 		s.headerName = m.name
 		s.headerValue, s.headerPresent = s.in.Header(m.name)
 	}
-	return m.take(s.headerValue, s.headerPresent)
+	return m.match(s.headerValue, s.headerPresent)
 }
