@@ -3,6 +3,7 @@ package edge
 import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/filter/ratelimit"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -33,8 +34,11 @@ func apiRoute(r *config.Route) api.Route {
 	for _, m := range r.Query {
 		result.Query = append(result.Query, api.Match(m))
 	}
-	if r.RateLimit != nil {
-		result.RateLimit = &api.RateLimit{RPM: r.RateLimit.RPM, Burst: r.RateLimit.Burst}
+	for _, f := range r.FilterChain() {
+		result.Filters = append(result.Filters, f.Key)
+		if limit, ok := f.Config.(ratelimit.Options); ok {
+			result.RateLimit = new(api.RateLimit(limit))
+		}
 	}
 	rule := &r.Rewrite
 	if !rule.Path.Empty() || rule.Host != rewrite.HostKeep {

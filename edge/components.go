@@ -116,7 +116,7 @@ func (e *Edge) newGossip(context.Context) error {
 		OnHeartbeat: e.registry.HeartbeatFromPeer,
 		OnRejected:  func(key federation.Key) { e.registry.RejectedHeartbeatFromPeer(key) },
 		OnRelay:     e.registry.RelayedHeartbeat,
-		OnLoad:      e.gateway.SetLoad,
+		OnLoad:      e.forwarder.SetLoad,
 		OnPanic:     e.onPanic("gossip"),
 	})
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/health"
 	"github.com/grayfed/grayfed/edge/logging"
@@ -61,6 +62,7 @@ type Edge struct {
 	gossip    *gossip.Gossip
 	monitor   *health.Monitor
 	gateway   *gateway.Gateway
+	forwarder *forward.Forwarder
 	upstreams *dns.Resolver
 	config    *reload.Reloader
 	admin     *admin.Server
@@ -91,6 +93,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 		e.openDataDir,
 		e.loadUpstreamTLS,
 		e.newMonitor,
+		e.newForwarder,
 		e.newGateway,
 		e.openDataListeners,
 		e.openPeerListener,
@@ -127,7 +130,7 @@ func newEdge(opts Options) *Edge {
 	e.members = members.New(b.ID, time.Now, e.onMemberChange)
 	e.catalog = federation.NewCatalog(federation.CatalogOptions{
 		Self:       b.ID,
-		NewRuntime: func(i *federation.Instance) federation.Runtime { return e.gateway.NewRuntime(i) },
+		NewRuntime: func(i *federation.Instance) federation.Runtime { return e.forwarder.NewRuntime(i) },
 		Elsewhere:  e.throughPeers,
 		OnDenied:   e.deniedEndpoint,
 		RecordTTL:  gossipTiming(b.Gossip).RecordTTL(),

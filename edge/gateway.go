@@ -6,7 +6,8 @@ import (
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/forward"
+	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
@@ -33,62 +34,55 @@ func (e *Edge) newGateway(context.Context) error {
 		}
 	}
 	e.gateway, err = gateway.New(gateway.Options{
+		Forwarder:      e.forwarder,
+		Edge:           p.ID,
+		Zone:           p.Zone,
+		Federation:     federationName(p.Etcd.Prefix),
+		TrustedProxies: p.TrustedProxies,
+		Forwarded:      p.Forwarded,
+		Peers:          p.Peer.Address != "",
+		Requests:       requests,
+		AccessLog:      e.accessLog,
+		Log:            e.log,
+		OnPanic:        e.onPanic("gateway"),
+	})
+	return err
+}
+
+func (e *Edge) newForwarder(context.Context) (err error) {
+	p := e.bootstrap
+	e.forwarder, err = forward.New(forward.Options{
 		Topology:       route.Topology{Zone: p.Zone, Region: p.Region, ZoneOrder: p.ZoneOrder},
+		Edge:           p.ID,
+		Monitor:        e.monitor,
 		NewTransport:   e.newTransport,
 		MaxRequests:    e.maxRequests,
 		Through:        e.throughPeers,
 		NewPeer:        e.newPeer,
-		Peers:          p.Peer.Address != "",
-		Monitor:        e.monitor,
-		TrustedProxies: p.TrustedProxies,
-		Forwarded:      p.Forwarded,
-		Edge:           p.ID,
-		Federation:     federationName(p.Etcd.Prefix),
 		PanicThreshold: p.Health.PanicThreshold,
 		ConnectTimeout: p.Upstream.ConnectTimeout,
 		DrainTimeout:   p.Shutdown.DrainTimeout,
-		Requests:       requests,
-		AccessLog:      e.accessLog,
-		Registerer:     reg,
-		Log:            e.log,
-		OnPanic:        e.onPanic("gateway"),
-		OnZone:         e.zoneEvent,
+		TimeAttempts:   p.Log.Access,
 		PublishLoad:    func(key federation.Key, inFlight int64) { e.gossip.PublishLoad(key, inFlight) },
+		OnZone:         e.zoneEvent,
+		Registerer:     e.metrics,
+		Log:            e.log,
 	})
 	if err == nil {
-		e.opened.push("gateway", e.gateway.Close)
+		e.opened.push("forwarder", e.forwarder.Close)
 	}
 	return err
 }
 
-// gatewayConfig is the documents as the gateway takes them.
+// gatewayConfig returns the part of the documents that the gateway needs.
 func gatewayConfig(docs *config.Documents) gateway.Config {
-	c := gateway.Config{
-		Routes:   make([]gateway.Route, len(docs.Routes)),
-		Services: docs.Services,
-		Releases: docs.Releases,
-		Policies: make(map[string]gateway.Policy, len(docs.Policies)),
-	}
-	for n := range docs.Routes {
-		r := &docs.Routes[n]
-		c.Routes[n] = gateway.Route{
-			Route:     r.Route,
-			RateLimit: r.RateLimit,
-			Timeouts: exchange.Timeouts{
-				Connect: r.Timeouts.Connect, TLS: r.Timeouts.TLS, Head: r.Timeouts.ResponseHeader, Idle: r.Timeouts.Idle,
-			},
-			PerTry:         r.Timeouts.PerTry,
-			RequestTimeout: r.Timeouts.Request,
-			Retries:        r.Retries.Attempts,
-			RetryOn:        retryOn(r.Retries.RetryOn),
-			Hash:           hashKeys(r.Hash),
-			Rewrite:        r.UpstreamRewrite(),
+	c := gateway.Config{Services: docs.Services, Releases: docs.Releases, Policies: make(map[string]policy.Service)}
+	for _, r := range docs.Routes {
+		route := gateway.Route{Route: r.Route, Forwarding: r.Forwarding()}
+		for _, f := range r.FilterChain() {
+			route.Filters = append(route.Filters, f.Config)
 		}
-	}
-	for n := range docs.Routes {
-		name := docs.Routes[n].Service
-		policy := docs.Policy(name)
-		c.Policies[name] = gatewayPolicy(&policy)
+		c.Routes, c.Policies[r.Service] = append(c.Routes, route), docs.Policy(r.Service).Service
 	}
 	return c
 }

@@ -59,11 +59,11 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener) error {
 		protocols = []string{"h2", "http/1.1"}
 	}
 	if l.RedirectHTTPS != 0 {
-		handler, err := redirect.New(l.RedirectHTTPS)
+		toHTTPS, err := redirect.New(l.RedirectHTTPS)
 		if err != nil {
 			return err
 		}
-		codec, err := http1.NewServer(e.serverOptions(handler))
+		codec, err := http1.NewServer(e.serverOptions(e.gateway.ReplyHandler(toHTTPS)))
 		if err != nil {
 			return err
 		}

@@ -150,7 +150,7 @@ func TestSpillThroughAnotherEdge(t *testing.T) {
 	az2.stop()
 	eventually(t, "the way is known to be gone", func() error {
 		x, err := az1.api.Explain(t.Context(), api.ExplainRequest{Path: "/users/1", Tag: "v2-beta"})
-		if err != nil || x.Endpoint != nil || x.Steps[1].Unreachable != 1 || !strings.Contains(x.Steps[1].Reason, "no living edge of their zone") {
+		if err != nil || x.Endpoint != nil || x.Steps[1].Unreachable != 1 || !strings.Contains(x.Steps[1].Reason, "no edge of their zone is available") {
 			return fmt.Errorf("explained as %s, %w", toJSON(x), err)
 		}
 		return nil

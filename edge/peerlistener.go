@@ -11,7 +11,7 @@ import (
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/gateway"
+	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/edge/listen"
 	"github.com/grayfed/grayfed/federation"
@@ -115,7 +115,7 @@ func (e *Edge) throughPeers(zone string) bool {
 }
 
 // newPeer returns a transport to another edge.
-func (e *Edge) newPeer(other *federation.Edge) (gateway.Upstream, error) {
+func (e *Edge) newPeer(other *federation.Edge) (forward.Upstream, error) {
 	host, _, err := net.SplitHostPort(other.Peer)
 	if err != nil {
 		return nil, fmt.Errorf("edge %s: address %s: %w", other.ID, federation.Quote(other.Peer), err)

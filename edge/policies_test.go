@@ -9,7 +9,7 @@ import (
 	"github.com/grayfed/grayfed/edge/breaker"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/gateway"
+	"github.com/grayfed/grayfed/edge/forward/policy"
 )
 
 // What documents say of timeouts, retries and policies the gateway gets.
@@ -20,14 +20,14 @@ func TestPoliciesReachTheGateway(t *testing.T) {
 	}
 	c := gatewayConfig(docs)
 	steady, _ := breaker.Profile("steady")
-	for name, want := range map[string]gateway.Policy{
+	for name, want := range map[string]policy.Service{
 		"users": {
-			Balance: gateway.ConsistentHash, Hash: []gateway.HashKey{{Source: gateway.HashHeader, Name: "x-user"}, {Source: gateway.HashQuery, Name: "user"}},
-			LoadBound: 1.5, MaxRequests: 500, MaxServiceRequests: 2000, Queue: admission.Options{Size: 100, Wait: 250 * time.Millisecond},
+			Balance: policy.ConsistentHash, Hash: []policy.HashKey{{Header: "x-user"}, {Query: "user"}},
+			HashBalanceFactor: 150, MaxRequestsPerEndpoint: 500, MaxRequestsPerService: 2000, Queue: admission.Options{Size: 100, Wait: 250 * time.Millisecond},
 			Breaker: &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, HalfOpenRequests: 2},
 		},
 		"orders": {
-			Balance: gateway.WeightedRoundRobin, MaxRequests: 10, Queue: admission.Options{Size: 1, Wait: 3 * time.Second}, Breaker: &steady,
+			Balance: policy.WeightedRoundRobin, MaxRequestsPerEndpoint: 10, Queue: admission.Options{Size: 1, Wait: 3 * time.Second}, Breaker: &steady,
 		},
 	} {
 		if got := c.Policies[name]; !reflect.DeepEqual(got, want) {
@@ -38,13 +38,13 @@ func TestPoliciesReachTheGateway(t *testing.T) {
 		switch r.ID {
 		case "users":
 			timeouts := exchange.Timeouts{Connect: 100 * time.Millisecond, TLS: 300 * time.Millisecond, Head: time.Second}
-			keys := []gateway.HashKey{{Source: gateway.HashCookie, Name: "session"}, {Source: gateway.HashClientIP}}
+			keys := []policy.HashKey{{Cookie: "session"}, {ClientIP: true}}
 			if r.Timeouts != timeouts || r.PerTry != 2*time.Second || r.RequestTimeout != 10*time.Second || r.Retries != 2 ||
-				r.RetryOn != gateway.RetryReset|gateway.RetryGatewayError || !reflect.DeepEqual(r.Hash, keys) {
+				r.RetryOn != policy.RetryReset|policy.RetryGatewayError || !reflect.DeepEqual(r.Hash, keys) {
 				t.Errorf("%+v", r)
 			}
 		case "external":
-			if (r.Timeouts != exchange.Timeouts{TLS: 5 * time.Second, Idle: time.Minute}) || r.RequestTimeout != 15*time.Second || r.RetryOn != gateway.RetryDefault || r.Hash != nil {
+			if (r.Timeouts != exchange.Timeouts{TLS: 5 * time.Second, Idle: time.Minute}) || r.RequestTimeout != 15*time.Second || r.RetryOn != policy.RetryDefault || r.Hash != nil {
 				t.Errorf("%+v", r)
 			}
 		}

@@ -33,7 +33,7 @@ func (e *Edge) activate(docs *config.Documents) error {
 func (e *Edge) activateSettings(logLevel string, shutdown config.Shutdown) {
 	e.logs.SetLevel(logLevel)
 	e.bootstrap.Shutdown = shutdown
-	e.gateway.SetDrainTimeout(shutdown.DrainTimeout)
+	e.forwarder.SetDrainTimeout(shutdown.DrainTimeout)
 }
 
 // reload reads edge.yaml, certificates, tokens, keys and documents again.

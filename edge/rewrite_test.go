@@ -27,7 +27,11 @@ func TestRewritesReachGatewayAndAPI(t *testing.T) {
 	}
 	c := gatewayConfig(docs)
 	for n, want := range []rewrite.Host{rewrite.HostKeep, "users.test", rewrite.HostUpstream} {
-		if got := c.Routes[n].Rewrite; got.Host != want || !reflect.DeepEqual(got.Path, docs.Routes[n].Rewrite.Path) ||
+		var got rewrite.Rule
+		for _, f := range c.Routes[n].Filters {
+			got = f.(rewrite.Rule)
+		}
+		if got.Host != want || !reflect.DeepEqual(got.Path, docs.Routes[n].Rewrite.Path) ||
 			!reflect.DeepEqual(got.Request, docs.Routes[n].Rewrite.Request) || !reflect.DeepEqual(got.Response, docs.Routes[n].Rewrite.Response) {
 			t.Errorf("%s: %+v", docs.Routes[n].ID, got)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/codec"
-	"github.com/grayfed/grayfed/edge/gateway"
+	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/http1"
 	"github.com/grayfed/grayfed/edge/http2"
 	"github.com/grayfed/grayfed/federation"
@@ -30,7 +30,7 @@ func (e *Edge) loadUpstreamTLS(context.Context) (err error) {
 	return err
 }
 
-var _ gateway.Carrier = (*http2.Transport)(nil)
+var _ forward.Multiplexer = (*http2.Transport)(nil)
 
 // streamsPerConn limits the concurrent requests on an HTTP/2 connection to an endpoint.
 const streamsPerConn = 100
@@ -44,7 +44,7 @@ func (e *Edge) maxRequests(i *federation.Instance) int {
 }
 
 // newTransport returns a transport to an endpoint, for its protocol.
-func (e *Edge) newTransport(i *federation.Instance) (gateway.Upstream, error) {
+func (e *Edge) newTransport(i *federation.Instance) (forward.Upstream, error) {
 	u := e.bootstrap.Upstream
 	switch i.Protocol {
 	case federation.HTTP1, federation.HTTPS, "":

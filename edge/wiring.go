@@ -15,7 +15,7 @@ const tick = time.Second
 
 // onMemberChange passes the merged view of an edge to the components that use it.
 func (e *Edge) onMemberChange(edge federation.Edge, gone bool) {
-	e.gateway.SetPeer(edge, gone)
+	e.forwarder.SetPeer(edge, gone)
 	if gone {
 		e.catalog.RemoveEdge(edge.ID)
 	} else {
@@ -33,7 +33,7 @@ func (e *Edge) onMemberChange(edge federation.Edge, gone bool) {
 // that wait for that zone are rerouted.
 func (e *Edge) onGossipedEdge(edge federation.Edge) {
 	if changed, lasted := e.members.Observe(edge); changed {
-		e.gateway.SetZoneDead(edge.Zone, e.members.IsZoneDead(edge.Zone))
+		e.forwarder.SetZoneDead(edge.Zone, e.members.IsZoneDead(edge.Zone))
 		e.edgeEvent(edge, lasted)
 	}
 	if e.failover != nil {
@@ -72,7 +72,7 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 	announced := int64(-1)
 	propagate := func() {
 		snap, changed, all := subscription.Take()
-		e.gateway.SetSnapshot(snap, changed, all)
+		e.forwarder.SetSnapshot(snap, changed, all)
 		e.monitor.Update(snap, changed, all)
 		if snap.Revision != announced {
 			announced = snap.Revision
@@ -99,7 +99,8 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 			e.members.Expire()
 			e.addresses.Update()
 			e.gossip.SetJoinAddresses(e.members.JoinAddresses())
-			e.gateway.Refresh(now)
+			e.forwarder.Refresh(now)
+			e.gateway.LogLimits(now)
 			e.logs.Flush(now)
 			e.announce(e.catalog.Snapshot())
 		}

@@ -19,41 +19,45 @@ const module = "github.com/grayfed/grayfed"
 // prefix), besides the standard library. A package that is not listed fails,
 // so that a new one is placed on purpose. Tests are exempt.
 var mayImport = map[string][]string{
-	"federation":             {},
-	"federation/clients":     {},
-	"federation/wait":        {},
-	"federation/guard":       {},
-	"federation/gossip":      {"federation", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
-	"registry":               {"federation", "federation/wait", "registry/disk", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
-	"registry/disk":          {"federation", "go.etcd.io/etcd/api/v3"},
-	"registry/etcd":          {"federation/wait", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3", "go.uber.org/zap", "google.golang.org/grpc"},
-	"registry/dns":           {"federation", "federation/guard", "federation/wait", "github.com/miekg/dns"},
-	"edge/exchange":          {},
-	"edge/socket":            {"golang.org/x/sys/unix"},
-	"edge/socket/sockettest": {"golang.org/x/sys/unix"},
-	"edge/tunnel":            {"federation/guard", "edge/exchange"},
-	"edge/codec":             {"federation/guard", "edge/exchange"},
-	"edge/http1":             {"edge/codec", "edge/exchange", "edge/socket", "edge/tunnel"},
-	"edge/http2":             {"edge/codec", "edge/exchange", "edge/socket", "edge/tunnel", "golang.org/x/net/http2"},
-	"edge/certs":             {"edge/exchange", "federation"},
-	"edge/filter/redirect":   {"edge/exchange"},
-	"edge/listen":            {"federation/clients", "federation/guard", "edge/exchange", "edge/socket"},
-	"edge/gateway":           {"federation/guard", "edge/exchange", "federation", "edge/route", "edge/filter/rewrite", "edge/balance", "edge/health", "edge/filter/ratelimit", "edge/breaker", "edge/admission", "edge/observe"},
-	"edge/route":             {"federation"},
-	// What is rewritten is brought into the one normal form of paths again.
-	"edge/filter/rewrite":   {"federation", "edge/route"},
-	"edge/balance":          {"federation"},
-	"edge/health":           {"federation", "federation/guard"},
-	"edge/filter/ratelimit": {"edge/exchange", "federation"},
-	"edge/breaker":          {"edge/exchange", "federation", "github.com/sony/gobreaker/v2"},
-	"edge/admission":        {"federation"},
-	"edge/observe":          {"edge/exchange", "federation"},
-	"edge/config":           {"federation", "edge/route", "edge/filter/rewrite", "edge/balance", "edge/filter/ratelimit", "edge/breaker", "edge/admission", "go.yaml.in/yaml/v3"},
-	"edge/api":              {"federation"},
+	"federation":               {},
+	"federation/clients":       {},
+	"federation/wait":          {},
+	"federation/guard":         {},
+	"federation/gossip":        {"federation", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
+	"registry":                 {"federation", "federation/wait", "registry/disk", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
+	"registry/disk":            {"federation", "go.etcd.io/etcd/api/v3"},
+	"registry/etcd":            {"federation/wait", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3", "go.uber.org/zap", "google.golang.org/grpc"},
+	"registry/dns":             {"federation", "federation/guard", "federation/wait", "github.com/miekg/dns"},
+	"edge/exchange":            {},
+	"edge/socket":              {"golang.org/x/sys/unix"},
+	"edge/socket/sockettest":   {"golang.org/x/sys/unix"},
+	"edge/tunnel":              {"federation/guard", "edge/exchange"},
+	"edge/codec":               {"federation/guard", "edge/exchange"},
+	"edge/http1":               {"edge/codec", "edge/exchange", "edge/socket", "edge/tunnel"},
+	"edge/http2":               {"edge/codec", "edge/exchange", "edge/socket", "edge/tunnel", "golang.org/x/net/http2"},
+	"edge/certs":               {"edge/exchange", "federation"},
+	"edge/listen":              {"federation/clients", "federation/guard", "edge/exchange", "edge/socket"},
+	"edge/gateway":             {"federation", "federation/guard", "edge/exchange", "edge/route", "edge/filter", "edge/filter/forwarded", "edge/forward", "edge/forward/policy", "edge/grpcwire", "edge/observe"},
+	"edge/gateway/gatewaytest": {"federation", "edge/*", "edge/forward/policy", "chaos/lab/freeport"},
+	"edge/forward":             {"federation", "edge/exchange", "edge/route", "edge/forward/*", "edge/grpcwire", "edge/balance", "edge/health", "edge/breaker", "edge/admission"},
+	"edge/forward/hop":         {"federation", "edge/exchange"},
+	"edge/forward/policy":      {"edge/exchange", "edge/balance", "edge/breaker", "edge/admission"},
+	"edge/grpcwire":            {"edge/exchange"},
+	"edge/filter":              {"federation", "edge/exchange", "edge/route"},
+	// For every filter without a line of its own. Filters never import each other.
+	"edge/filter/*":  {"federation", "edge/exchange", "edge/codec", "edge/route", "edge/filter"},
+	"edge/route":     {"federation"},
+	"edge/balance":   {"federation"},
+	"edge/health":    {"federation", "federation/guard"},
+	"edge/breaker":   {"edge/exchange", "federation", "github.com/sony/gobreaker/v2"},
+	"edge/admission": {"federation"},
+	"edge/observe":   {"edge/exchange", "federation"},
+	"edge/config":    {"federation", "edge/route", "edge/exchange", "edge/filter", "edge/filter/*", "edge/forward/policy", "edge/balance", "edge/breaker", "edge/admission", "go.yaml.in/yaml/v3"},
+	"edge/api":       {"federation"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
 	"edge/admin":          {"edge/api", "edge/certs", "edge/exchange", "edge/codec", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
-	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "failover", "failover/*"},
+	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "edge/forward/policy", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "federation/wait", "github.com/hashicorp/consul/api"},
 	"failover/dnsserver":  {"failover", "federation", "federation/wait", "federation/clients", "federation/guard", "github.com/miekg/dns", "golang.org/x/net/ipv4", "golang.org/x/net/ipv6"},
@@ -72,7 +76,7 @@ var mayImport = map[string][]string{
 	"deploy/prometheus":   {}, // a test of the files there
 	"deploy/consul":       {}, // a test of edges with Consul
 	// Everyday troubles, for a test of edge.
-	"edge/simulation": {"edge/exchange", "edge/gateway", "edge/health", "edge/route", "federation"},
+	"edge/simulation": {"edge/exchange", "edge/gateway", "edge/forward", "edge/health", "edge/route", "federation"},
 	// What package edge assembles, in addition to the request path.
 	"edge/addressguard":   {"edge/config", "federation", "federation/members", "federation/wait"},
 	"edge/logging":        {"federation/guard"},
@@ -104,6 +108,9 @@ func TestArchitecture(t *testing.T) {
 		name := strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 		allowed, known := mayImport[name]
 		if !known {
+			allowed, known = mayImport[path.Dir(name)+"/*"]
+		}
+		if !known {
 			t.Errorf("package %s has no place in the architecture: give it one in mayImport", name)
 			continue
 		}
@@ -115,7 +122,7 @@ func TestArchitecture(t *testing.T) {
 		}
 	}
 	for name := range mayImport {
-		if !slices.ContainsFunc(packages, func(p listed) bool { return p.ImportPath == module+"/"+name }) {
+		if path.Base(name) != "*" && !slices.ContainsFunc(packages, func(p listed) bool { return p.ImportPath == module+"/"+name }) {
 			t.Errorf("the architecture lists %s, which does not exist", name)
 		}
 	}

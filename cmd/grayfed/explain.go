@@ -119,6 +119,8 @@ func verdict(e *api.Explanation) string {
 		return fmt.Sprintf("gets status %d: its route does not allow the method", e.Status)
 	case api.OutcomeBadRequest:
 		return fmt.Sprintf("gets status %d: the request is malformed", e.Status)
+	case api.OutcomeLocalReply:
+		return fmt.Sprintf("gets status %d from the edge itself", e.Status)
 	case api.OutcomeUnavailable:
 		return fmt.Sprintf("gets status %d: no rung has a usable instance", e.Status)
 	}

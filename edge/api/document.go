@@ -52,6 +52,8 @@ type Route struct {
 	RequestHeaders  *HeaderChanges `json:"request_headers,omitempty"`
 	ResponseHeaders *HeaderChanges `json:"response_headers,omitempty"`
 
+	// Filters names the route's filters in the order in which they run.
+	Filters   []string   `json:"filters,omitempty"`
 	RateLimit *RateLimit `json:"rate_limit,omitempty"`
 	Timeouts  Timeouts   `json:"timeouts"`
 	Retries   int        `json:"retries"`

@@ -24,6 +24,7 @@ const (
 	OutcomeMethodNotAllowed = "method-not-allowed" // 405
 	OutcomeBadRequest       = "bad-request"        // 400
 	OutcomeUnavailable      = "unavailable"        // 503: no usable rung
+	OutcomeLocalReply       = "local-reply"        // any other status from a filter
 )
 
 // Explanation describes how a request would be routed, and why.

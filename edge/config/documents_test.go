@@ -7,9 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/admission"
 	"github.com/grayfed/grayfed/edge/breaker"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/filter/ratelimit"
+	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -40,12 +42,12 @@ func TestBareListMeansWhatItSays(t *testing.T) {
 		Route: route.Route{
 			ID: "api-v1-users", Path: "/api/v1/users/**", Methods: []string{"GET", "POST"}, Service: "users-svc:8080",
 		},
-		Upstream:  config.UpstreamRef{Kind: config.UpstreamDNS, Text: "http://users-svc:8080", Host: "users-svc", Port: 8080, Protocol: federation.HTTP1},
-		RateLimit: &ratelimit.Options{RPM: 1000, Burst: 200},
-		Timeouts:  config.Timeouts{TLS: 5 * time.Second, Idle: time.Minute, Request: 15 * time.Second},
-		Retries:   config.Retries{Attempts: 1, RetryOn: []string{"gateway-error", "reset", "timeout"}},
-		File:      "testdata/accepted/bare-list.yaml",
-		Line:      1,
+		Upstream: config.UpstreamRef{Kind: config.UpstreamDNS, Text: "http://users-svc:8080", Host: "users-svc", Port: 8080, Protocol: federation.HTTP1},
+		Filters:  []config.Filter{{Key: "rate_limit", Config: ratelimit.Options{RPM: 1000, Burst: 200}}},
+		Timeouts: config.Timeouts{TLS: 5 * time.Second, Idle: time.Minute, Request: 15 * time.Second},
+		Retries:  config.Retries{Attempts: 1, RetryOn: []string{"gateway-error", "reset", "timeout"}},
+		File:     "testdata/accepted/bare-list.yaml",
+		Line:     1,
 	}}
 	if !reflect.DeepEqual(documents.Routes, want) {
 		t.Errorf("got  %+v\nwant %+v", documents.Routes, want)
@@ -82,7 +84,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		Connect: 100 * time.Millisecond, TLS: 300 * time.Millisecond, ResponseHeader: time.Second, PerTry: 2 * time.Second, Request: 10 * time.Second,
 	}
 	if users.Timeouts != timeouts || !reflect.DeepEqual(users.Retries, config.Retries{Attempts: 2, RetryOn: []string{"gateway-error", "reset"}}) ||
-		!reflect.DeepEqual(users.Hash, []config.HashKey{{Cookie: "session"}, {ClientIP: true}}) || *users.RateLimit != (ratelimit.Options{RPM: 60}) {
+		!reflect.DeepEqual(users.Hash, []policy.HashKey{{Cookie: "session"}, {ClientIP: true}}) || users.Filters[0].Config != (ratelimit.Options{RPM: 60}) {
 		t.Errorf("policies: %+v", users)
 	}
 	for id, upstream := range map[string]struct {
@@ -112,13 +114,15 @@ func TestEveryKeyIsRead(t *testing.T) {
 	steady, _ := breaker.Profile("steady")
 	for name, want := range map[string]config.ServicePolicy{
 		"users": {
-			Balance: config.BalanceHash, Hash: []config.HashKey{{Header: "x-user"}, {Query: "user"}}, HashBalanceFactor: 150,
-			MaxRequestsPerEndpoint: 500, MaxRequestsPerService: 2000, Queue: config.Queue{Size: 100, Timeout: 250 * time.Millisecond},
-			Breaker:  &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, HalfOpenRequests: 2},
+			Service: policy.Service{
+				Balance: policy.ConsistentHash, Hash: []policy.HashKey{{Header: "x-user"}, {Query: "user"}}, HashBalanceFactor: 150,
+				MaxRequestsPerEndpoint: 500, MaxRequestsPerService: 2000, Queue: admission.Options{Size: 100, Wait: 250 * time.Millisecond},
+				Breaker: &breaker.Options{FailureRatio: 0.5, MinRequests: 8, OpenFor: 5 * time.Second, Window: 20 * time.Second, HalfOpenRequests: 2},
+			},
 			Timeouts: config.Timeouts{Connect: 50 * time.Millisecond, TLS: 300 * time.Millisecond, Idle: time.Minute, Request: 5 * time.Second},
 		},
 		"orders": {
-			Balance: config.BalanceWeighted, MaxRequestsPerEndpoint: 10, Queue: config.Queue{Size: 1, Timeout: 3 * time.Second}, Breaker: &steady,
+			Service:  policy.Service{Balance: policy.WeightedRoundRobin, MaxRequestsPerEndpoint: 10, Queue: admission.Options{Size: 1, Wait: 3 * time.Second}, Breaker: &steady},
 			Timeouts: config.Timeouts{TLS: 5 * time.Second, Idle: time.Minute, Request: 15 * time.Second},
 		},
 	} {

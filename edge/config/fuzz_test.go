@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/config"
@@ -100,12 +101,14 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 		if r.Hash != nil {
 			spec["hash"] = r.Hash
 		}
-		if r.RateLimit != nil {
-			limit := m{"rpm": r.RateLimit.RPM}
-			if r.RateLimit.Burst > 0 {
-				limit["burst"] = r.RateLimit.Burst
+		for _, f := range r.Filters {
+			keys := m{}
+			for field, value := range reflect.ValueOf(f.Config).Fields() {
+				if !value.IsZero() || field.Tag.Get("default") != "" {
+					keys[field.Tag.Get("key")] = value.Interface()
+				}
 			}
-			spec["rate_limit"] = limit
+			spec[f.Key] = keys
 		}
 		rewritten(spec, &r.Rewrite)
 		add(config.KindRoute, r.ID, spec)
@@ -138,7 +141,7 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 		if s.Baseline != nil {
 			spec["baseline"] = selector(*s.Baseline)
 		}
-		limits := m{"queue": m{"size": policy.Queue.Size, "timeout": policy.Queue.Timeout.String()}}
+		limits := m{"queue": m{"size": policy.Queue.Size, "timeout": policy.Queue.Wait.String()}}
 		if policy.MaxRequestsPerEndpoint > 0 {
 			limits["max_requests_per_endpoint"] = policy.MaxRequestsPerEndpoint
 		}

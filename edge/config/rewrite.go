@@ -74,8 +74,7 @@ func (r *Route) UpstreamRewrite() rewrite.Rule {
 // SampleRewrite returns a path that the route matches, and the path that the upstream gets
 // for it. ok is false if the route does not rewrite paths or no sample is found.
 func (r *Route) SampleRewrite() (path, upstream string, ok bool) {
-	w, err := r.Rewrite.Compile()
-	if err != nil || w == nil || !w.RewritesPath() {
+	if r.Rewrite.Path.Empty() {
 		return "", "", false
 	}
 	// The prefix may reach into the part of the path that "/**" matches.
@@ -83,11 +82,12 @@ func (r *Route) SampleRewrite() (path, upstream string, ok bool) {
 	if !strings.HasPrefix(sample+"/", prefix+"/") && (r.Path == "" || strings.HasSuffix(r.Path, "/**")) {
 		sample = prefix + "/more"
 	}
-	if path, _, err = route.NormalisePath(nil, sample); err != nil {
+	path, _, err := route.NormalisePath(nil, sample)
+	if err != nil {
 		return "", "", false
 	}
-	upstream, _, err = w.Path(nil, path)
-	return path, upstream, err == nil
+	upstream, ok = r.Rewrite.Path.Apply(path)
+	return path, upstream, ok
 }
 
 // warnIfHealthPathDiffers warns if a rewrite removes a prefix that the service's health path

@@ -3,29 +3,30 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/grayfed/grayfed/edge/filter/ratelimit"
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Route is a route with its policies. To add a policy, add a field here and read it in
-// readRoute. Its exported content becomes part of [Documents.Hash] and [Diff].
+// Route is a route with its policies. Its exported content is part of [Documents.Hash] and [Diff].
 type Route struct {
 	// Route.Service is a service of the registry, or the host:port of a URL upstream.
 	route.Route
-	Upstream  UpstreamRef
-	RateLimit *ratelimit.Options // nil for none
-	Timeouts  Timeouts           // including those inherited from the service
-	Retries   Retries
-	Hash      []HashKey    // overrides [ServicePolicy.Hash] unless it is nil
-	Rewrite   rewrite.Rule // the keys rewrite, request_headers and response_headers
+	Upstream UpstreamRef
+	Filters  []Filter // see routeFilters
+	Timeouts Timeouts // including those inherited from the service
+	Retries  Retries
+	Hash     []policy.HashKey // overrides [ServicePolicy.Hash] unless it is nil
+	Rewrite  rewrite.Rule     // the keys rewrite, request_headers and response_headers
 	// File and Line locate the document. They are not part of the hash.
 	File string
 	Line int
@@ -52,11 +53,13 @@ func (b *setBuilder) readRoute(doc *document) {
 	o.flag("explain", &r.Explain).doc("Answers x-gray-explain: 1 with x-gray-decision, which says where the request went and why.")
 	valid := o.validate(r.Validate())
 
-	o.optional("rate_limit", "Limits the route's request rate on each edge; excess requests get 429.", intoNew(&r.RateLimit, decodeRateLimit))
+	for _, readFilter := range routeFilters {
+		readFilter(r, o)
+	}
 	r.decodeTimeouts(o, service)
 	o.section("retries", "When a failed request is retried; a request that was never sent is always tried on another endpoint.", r.Retries.decode)
 	hash := o.hashKeys(&r.Hash).otherwise("hash of the service").doc("What to hash on this route, if the service has balance: consistent-hash.")
-	if balance := service.policy.Balance; hash.accepted() && r.Service != "" && balance != BalanceHash {
+	if balance := service.policy.Balance; hash.accepted() && r.Service != "" && balance != policy.ConsistentHash {
 		hash.reject(fmt.Sprintf("hash on service %s, whose balance is %s", federation.Quote(r.Service), balance), "a Service document with balance consistent-hash")
 	}
 	r.decodeRewrite(o, valid)
@@ -124,12 +127,6 @@ func (b *setBuilder) warnIfShadowed(name *key, r *Route) {
 	}
 }
 
-func decodeRateLimit(limit *ratelimit.Options, o *object) {
-	o.integer("rpm", &limit.RPM, 1, ratelimit.MaxRPM).required(fmt.Sprint("a whole number, 1 to ", ratelimit.MaxRPM)).doc("Requests per minute.")
-	o.integer("burst", &limit.Burst, 1, ratelimit.MaxBurst).otherwise("the requests of one second").doc("Requests that may arrive at once after a pause.")
-	o.planned("key", "shared")
-}
-
 // decodeTimeouts reads the route's timeouts, which default to those of its service.
 func (r *Route) decodeTimeouts(o *object, s *service) {
 	r.Timeouts = s.policy.Timeouts
@@ -142,13 +139,23 @@ func (r *Route) decodeTimeouts(o *object, s *service) {
 	}
 }
 
-// The failures that can be retried.
-const (
-	RetryReset        = "reset"            // the connection broke before a response
-	RetryTimeout      = "timeout"          // the response did not begin in time
-	RetryGatewayError = "gateway-error"    // the status is 502, 503 or 504
-	RetryUnavailable  = "grpc-unavailable" // the response is only the gRPC status UNAVAILABLE
-)
+var retryReasons = map[string]policy.RetryOn{
+	"reset": policy.RetryReset, "timeout": policy.RetryTimeout,
+	"gateway-error": policy.RetryGatewayError, "grpc-unavailable": policy.RetryUnavailable,
+}
+
+// Forwarding returns the route's timeouts, retries and hash keys.
+func (r *Route) Forwarding() policy.Forwarding {
+	t := r.Timeouts
+	f := policy.Forwarding{
+		Timeouts: exchange.Timeouts{Connect: t.Connect, TLS: t.TLS, Head: t.ResponseHeader, Idle: t.Idle},
+		PerTry:   t.PerTry, RequestTimeout: t.Request, Retries: r.Retries.Attempts, Hash: r.Hash,
+	}
+	for _, reason := range r.Retries.RetryOn {
+		f.RetryOn |= retryReasons[reason]
+	}
+	return f
+}
 
 // Retries says when a request that has been sent is retried.
 type Retries struct {
@@ -158,10 +165,10 @@ type Retries struct {
 }
 
 func (r *Retries) decode(o *object) {
-	o.integer("attempts", &r.Attempts, 0, 5).or(1).doc("Maximum number of retries of a request.")
-	reasons := []string{RetryGatewayError, RetryUnavailable, RetryReset, RetryTimeout}
+	o.integer("attempts", &r.Attempts, 0, policy.MaxRetries).or(1).doc("Maximum number of retries of a request.")
+	reasons := slices.Sorted(maps.Keys(retryReasons))
 	read(o, "retry_on", &r.RetryOn, form{is: aWord, words: reasons, list: len(reasons)}, listOf(parseWord)).
-		or([]string{RetryGatewayError, RetryReset, RetryTimeout}).
+		or([]string{"gateway-error", "reset", "timeout"}).
 		notEmpty("an empty list", "at least one reason, or attempts: 0").doc("Failures that are retried.")
 	r.RetryOn = slices.Compact(slices.Sorted(slices.Values(r.RetryOn)))
 	o.planned("budget", "backoff")

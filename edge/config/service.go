@@ -11,6 +11,7 @@ import (
 	"github.com/grayfed/grayfed/edge/admission"
 	"github.com/grayfed/grayfed/edge/balance"
 	"github.com/grayfed/grayfed/edge/breaker"
+	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -64,26 +65,17 @@ func printableASCII(text string, maxLength int) bool {
 
 // ServicePolicy says how this edge treats a service's endpoints.
 type ServicePolicy struct {
-	Balance Balance
-	// Hash lists the keys for BalanceHash. The first one that a request has is used.
-	// Requests without any are balanced by weighted round robin.
-	Hash              []HashKey
-	HashBalanceFactor int // the factor of a [balance.Bound] in percent; 0 for none
-	// MaxRequestsPerEndpoint and MaxRequestsPerService limit this edge's requests in flight.
-	// With 0, only [Upstream.MaxConnections] applies. Requests whose bodies are still arriving
-	// get at most half of each limit, except for gRPC at an endpoint.
-	MaxRequestsPerEndpoint int
-	MaxRequestsPerService  int
-	Queue                  Queue
-	Breaker                *breaker.Options // nil for none
-	Timeouts               Timeouts         // defaults for the service's routes
+	policy.Service
+	Timeouts Timeouts // defaults for the service's routes
 }
 
 // DefaultServicePolicy returns the defaults of a Service document, which URL upstreams use too.
 func DefaultServicePolicy() ServicePolicy {
 	return ServicePolicy{
-		Balance:  BalanceP2C,
-		Queue:    Queue{Size: 10_000, Timeout: 3 * time.Second},
+		// The queue absorbs a burst of several times the endpoints' limits, and keeps waits short
+		// under lasting overload. (Envoy: 1024 requests per cluster, up to the route's timeout.
+		// HAProxy: any number, up to "timeout connect". nginx has no limit and no queue.)
+		Service:  policy.Service{Balance: policy.P2C, Queue: admission.Options{Size: 10_000, Wait: 3 * time.Second}},
 		Timeouts: Timeouts{TLS: 5 * time.Second, Idle: time.Minute, Request: 15 * time.Second},
 	}
 }
@@ -96,45 +88,27 @@ func (d *Documents) Policy(service string) ServicePolicy {
 	return DefaultServicePolicy()
 }
 
-// Balance is a load balancing algorithm.
-type Balance string
-
-// The load balancing algorithms.
-const (
-	BalanceP2C      Balance = "p2c" // power of two choices, by least load
-	BalanceWeighted Balance = "weighted-round-robin"
-	BalanceHash     Balance = "consistent-hash"
-)
-
 func (p *ServicePolicy) decodeBalance(o *object) {
-	algorithm := o.choice("balance", (*string)(&p.Balance), string(BalanceP2C), string(BalanceWeighted), string(BalanceHash)).
+	algorithm := o.choice("balance", (*string)(&p.Balance), string(policy.P2C), string(policy.WeightedRoundRobin), string(policy.ConsistentHash)).
 		doc("How an endpoint is chosen: the less loaded of two (p2c), in turn by weight, or always the same one for the same key.")
 	hash := o.hashKeys(&p.Hash).doc("What to hash with balance: consistent-hash; the first key that a request has is used.")
 	factor := o.integer("hash_balance_factor", &p.HashBalanceFactor, 100*balance.MinBound, 100*balance.MaxBound).
 		doc("Percentage of its fair share of the load that an endpoint takes before its keys go to others, with balance: consistent-hash.")
-	if p.Balance == BalanceHash && hash.node == nil {
+	if p.Balance == policy.ConsistentHash && hash.node == nil {
 		algorithm.reject("consistent-hash without hash", "a list of keys in hash")
 	}
 	for _, k := range []*key{hash, factor} {
-		if p.Balance != BalanceHash && k.node != nil {
+		if p.Balance != policy.ConsistentHash && k.node != nil {
 			k.reject(k.name+" with balance "+string(p.Balance), "balance consistent-hash")
 		}
 	}
 }
 
-// HashKey is the part of a request that consistent hashing uses. Exactly one field is set.
-type HashKey struct {
-	Header   string `json:"header,omitempty"`
-	Cookie   string `json:"cookie,omitempty"`
-	Query    string `json:"query,omitempty"`
-	ClientIP bool   `json:"client_ip,omitempty"`
+func (o *object) hashKeys(into *[]policy.HashKey) *key {
+	return mappings(o, "hash", into, 8, decodeHashKey).notEmpty("an empty list", "at least one key")
 }
 
-func (o *object) hashKeys(into *[]HashKey) *key {
-	return mappings(o, "hash", into, 8, (*HashKey).decode).notEmpty("an empty list", "at least one key")
-}
-
-func (h *HashKey) decode(o *object) {
+func decodeHashKey(h *policy.HashKey, o *object) {
 	o.text("header", &h.Header).doc("Name of a header.")
 	o.text("cookie", &h.Cookie).doc("Name of a cookie.")
 	o.text("query", &h.Query).doc("Name of a query parameter.")
@@ -151,23 +125,13 @@ func (h *HashKey) decode(o *object) {
 	}
 }
 
-// Queue holds requests while all endpoints that may serve them are at a limit. Each subset
-// has one FIFO queue, and a second one for requests whose bodies are still arriving. The
-// defaults absorb a burst of several times the endpoints' limits, and keep waits short under
-// lasting overload. (Envoy: 1024 requests per cluster, up to the route's timeout. HAProxy: any
-// number, up to "timeout connect", 5 s in Debian's settings. nginx has no limit and no queue.)
-type Queue struct {
-	Size    int
-	Timeout time.Duration
-}
-
 func (p *ServicePolicy) decodeLimits(o *object) {
 	o.integer("max_requests_per_endpoint", &p.MaxRequestsPerEndpoint, 1, federation.MaxCapacity).
 		otherwise("what upstream.max_connections can carry").doc("Maximum requests in flight to one endpoint.")
 	o.integer("max_requests_per_service", &p.MaxRequestsPerService, 1, math.MaxInt32).doc("Maximum requests in flight to all endpoints together.")
 	o.section("queue", "Where requests wait while every endpoint that could take them is at a limit.", func(o *object) {
 		o.integer("size", &p.Queue.Size, 0, admission.MaxSize).doc("Maximum number of waiting requests; with 0, excess requests get 503 at once.")
-		o.duration("timeout", &p.Queue.Timeout, admission.MinWait, admission.MaxWait).doc("How long a request waits before it gets 503.")
+		o.duration("timeout", &p.Queue.Wait, admission.MinWait, admission.MaxWait).doc("How long a request waits before it gets 503.")
 	})
 	o.planned("max_connections", "max_pending")
 }

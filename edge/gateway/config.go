@@ -2,232 +2,144 @@ package gateway
 
 import (
 	"fmt"
-	"slices"
-	"time"
 
-	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/filter/ratelimit"
-	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/forward"
+	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Config is what the operator says, as a whole.
+// Config is a complete set of routes, services and releases.
 type Config struct {
 	Routes   []Route
 	Services []*federation.Service
 	Releases []*federation.Release
-	// Policies are by service; one that is not named has the zero Policy.
-	Policies map[string]Policy
+	// Policies are by service name. A service without an entry has the zero value.
+	Policies map[string]policy.Service
 }
 
-// Route is a route and how its requests are carried.
+// Route is what a route matches, how it forwards, and its filters in the order of running.
 type Route struct {
 	route.Route
-	// RateLimit is nil for none.
-	RateLimit *ratelimit.Options
-	// Timeouts bound one attempt each; see [exchange.Timeouts]. Body is set by
-	// the gateway.
-	Timeouts exchange.Timeouts
-	// PerTry bounds one attempt up to the answer's head; 0 for no bound.
-	PerTry time.Duration
-	// RequestTimeout bounds the wait for the response's head, all attempts included; 0
-	// for no bound.
-	RequestTimeout time.Duration
-	// Retries is how many attempts may follow a failed one that wrote
-	// something, 0 to MaxRetries.
-	Retries int
-	// RetryOn says for which reasons they may; 0 stands for RetryDefault.
-	RetryOn RetryOn
-	// Hash is what [ConsistentHash] goes by on this route; nil: the policy's.
-	Hash []HashKey
-	// Rewrite is what is changed on the way.
-	Rewrite rewrite.Rule
-
-	rewriter *rewrite.Rewriter // made by the gateway of Rewrite; nil: none
+	policy.Forwarding
+	Filters []filter.Config
 }
 
-// MaxRetries bounds [Route.Retries].
-const MaxRetries = 5
-
-// routing is a configuration as requests use it: immutable.
+// routing is a compiled configuration. It is immutable.
 type routing struct {
 	table    *route.Table
-	routes   []compiledRoute
-	services map[string]*service
-	peered   map[string]*peeredService // nil unless other edges send requests here
-	unrouted seriesSet
+	matchers []route.Route        // by the table's index
+	routes   []compiledRoute      // by the table's index
+	series   map[string]seriesSet // by route id, including peer routes and none
 }
 
-// compiledRoute is a route with what its requests need at hand. With thousands
-// of routes a request finds its route in no cache: all that it reads are these
-// two cache lines.
+// compiledRoute is what requests need of a route. Among thousands of routes it is rarely in
+// a CPU cache, so what every request reads fits the first two cache lines.
 type compiledRoute struct {
-	service *service
-	limiter *ratelimit.Limiter // nil for none
 	series  seriesSet
-
-	timeouts exchange.Timeouts
-	total    time.Duration
-	retries  int32
-	tags     route.TagMode
-	explain  bool
-	retryOn  RetryOn
-	seldom   bool   // config has a PerTry, a Hash or a rewriter
-	config   *Route // for the log, for explain, and for what is seldom
+	filters *filter.Chain
+	tags    route.TagMode
+	explain bool
+	forward forward.Route
 }
 
-// seriesSet holds the metrics of one route by subset. There are as few subsets
-// as releases that cover the route's service.
-type seriesSet struct {
-	subsets []string // shared by the routes of a service
-	series  []*observe.RequestSeries
+// seriesSet holds a route's request metrics. It is short: one entry per subset.
+type seriesSet []subsetSeries
+
+type subsetSeries struct {
+	subset string
+	series *observe.RequestSeries
 }
 
-// of returns the series of a subset, nil when no metrics are kept.
-func (s *seriesSet) of(subset string) *observe.RequestSeries {
-	for i := range s.subsets {
-		if s.subsets[i] == subset {
-			return s.series[i]
+// of returns the series of a subset, or nil.
+func (s seriesSet) of(subset string) *observe.RequestSeries {
+	for _, entry := range s {
+		if entry.subset == subset {
+			return entry.series
 		}
 	}
 	return nil
 }
 
-// subsetNone is the label of requests that came to no lane.
-const subsetNone = "none"
-
-// SetConfig makes c, which must be valid, the configuration: routes, services
-// and releases change together, for every request that comes from now on. An
-// error says what of c is not valid; nothing has changed then. c must not be
-// changed afterwards.
+// SetConfig replaces routes, services and releases together, for all later requests. After
+// an error nothing has changed. The caller must not modify c afterwards.
 func (g *Gateway) SetConfig(c Config) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	old := g.routing.Load()
-	next, err := g.compile(c, old)
+	g.configMu.Lock()
+	defer g.configMu.Unlock()
+	next, err := g.compile(c.Routes, g.routing.Load())
 	if err != nil {
 		return err
 	}
+	g.addSeries(next, c.Releases)
+	defer g.forgetSeries()
+	forwarding := forward.Config{Services: c.Services, Releases: c.Releases, Policies: c.Policies}
+	for i := range next.routes {
+		forwarding.Routes = append(forwarding.Routes, &next.routes[i].forward)
+	}
+	if err := g.opts.Forwarder.SetConfig(forwarding); err != nil {
+		return err
+	}
 	// Nothing fails from here on.
-	g.config = c
-	queued := make(map[string]queues, len(old.services))
-	for name, s := range old.services {
-		queued[name] = s.currentQueues()
-	}
-	for _, s := range next.services {
-		g.plan(s)
-	}
 	g.routing.Store(next)
-	g.setRetired(old, next)
-	for name, s := range old.services {
-		if next.services[name] == nil {
-			s.queues.Store(nil)
-			g.metrics.forget(name)
-		}
-		queued[name].closeBut(s.currentQueues())
-	}
-	if g.opts.Requests != nil {
-		g.opts.Requests.Forget(next.keeps())
-	}
 	return nil
 }
 
-// compile prepares a configuration, taking over what has a memory from the one
-// before: budgets, high-water marks, limiters.
-func (g *Gateway) compile(c Config, old *routing) (*routing, error) {
-	plain := make([]route.Route, len(c.Routes))
-	for i := range c.Routes {
-		plain[i] = c.Routes[i].Route
-		if err := c.Routes[i].validate(); err != nil {
-			return nil, fmt.Errorf("route %q: %w", plain[i].ID, err)
+func (g *Gateway) compile(routes []Route, old *routing) (_ *routing, err error) {
+	previous := make(map[string]*filter.Chain)
+	for i := range old.routes {
+		previous[old.routes[i].forward.ID] = old.routes[i].filters
+	}
+	next := &routing{matchers: make([]route.Route, len(routes)), routes: make([]compiledRoute, len(routes))}
+	for i, r := range routes {
+		filters, err := filter.Compile(r.Filters, filter.Route{ID: r.ID, Service: r.Service, Edge: g.opts.Edge, Zone: g.opts.Zone}, previous[r.ID])
+		if err != nil {
+			return nil, fmt.Errorf("route %q: %w", r.ID, err)
+		}
+		next.matchers[i] = r.Route
+		next.routes[i] = compiledRoute{
+			filters: filters, tags: r.Tags, explain: r.Explain,
+			forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding},
 		}
 	}
-	for name, policy := range c.Policies {
-		if err := policy.validate(); err != nil {
-			return nil, fmt.Errorf("service %q: %w", name, err)
+	next.table, err = route.NewTable(next.matchers)
+	return next, err
+}
+
+// addSeries creates the request metrics of each route and subset.
+func (g *Gateway) addSeries(r *routing, releases []*federation.Release) {
+	if g.opts.Requests == nil {
+		return
+	}
+	r.series = make(map[string]seriesSet)
+	add := func(id string, subsets []string) seriesSet {
+		for _, subset := range subsets {
+			r.series[id] = append(r.series[id], subsetSeries{subset, g.opts.Requests.For(id, subset)})
 		}
+		return r.series[id]
 	}
-	table, err := route.NewTable(plain)
-	if err != nil {
-		return nil, err
-	}
-	r := &routing{
-		table:    table,
-		routes:   make([]compiledRoute, len(c.Routes)),
-		services: make(map[string]*service),
-		unrouted: g.seriesOf(subsetNone, []string{subsetNone}),
-	}
-	limiters := make(map[string]*compiledRoute)
-	if old != nil {
-		for i := range old.routes {
-			limiters[old.routes[i].config.ID] = &old.routes[i]
-		}
-	}
+	add(none, []string{none})
 	subsets := make(map[string][]string)
-	routes := slices.Clone(c.Routes)
-	for i := range routes {
-		config := &routes[i]
-		if config.rewriter, err = config.Rewrite.Compile(); err != nil {
-			return nil, fmt.Errorf("route %q: %w", config.ID, err)
+	for i, m := range r.matchers {
+		if subsets[m.Service] == nil {
+			subsets[m.Service] = subsetsOf(m.Service, releases)
+			if g.opts.Peers {
+				add(forward.PeerRouteID(m.Service), subsets[m.Service])
+			}
 		}
-		if subsets[config.Service] == nil {
-			subsets[config.Service] = subsetsOf(config.Service, c.Releases)
-		}
-		compiled := &r.routes[i]
-		*compiled = compiledRoute{
-			service:  r.service(config.Service, old),
-			limiter:  limiterOf(config, limiters[config.ID]),
-			series:   g.seriesOf(config.ID, subsets[config.Service]),
-			timeouts: config.Timeouts,
-			total:    config.RequestTimeout,
-			retries:  int32(config.Retries),
-			tags:     config.Tags,
-			explain:  config.Explain,
-			retryOn:  config.RetryOn,
-			seldom:   config.PerTry > 0 || config.Hash != nil || config.rewriter != nil,
-			config:   config,
-		}
-		if compiled.retryOn == 0 {
-			compiled.retryOn = RetryDefault
-		}
+		r.routes[i].series = add(m.ID, subsets[m.Service])
 	}
-	if g.opts.Peers {
-		if err := g.compilePeered(r, subsets); err != nil {
-			return nil, err
-		}
-	}
-	return r, nil
 }
 
-// limiterOf keeps the bucket of a route whose limit stays as it is.
-func limiterOf(r *Route, old *compiledRoute) *ratelimit.Limiter {
-	switch {
-	case r.RateLimit == nil:
-		return nil
-	case old != nil && old.limiter != nil && *old.config.RateLimit == *r.RateLimit:
-		return old.limiter
+// forgetSeries removes the request metrics that the current configuration does not use.
+func (g *Gateway) forgetSeries() {
+	if series := g.routing.Load().series; g.opts.Requests != nil {
+		g.opts.Requests.Forget(func(id, subset string) bool { return series[id].of(subset) != nil })
 	}
-	return ratelimit.NewLimiter(*r.RateLimit)
 }
 
-func (r *routing) service(name string, old *routing) *service {
-	if s := r.services[name]; s != nil {
-		return s
-	}
-	s := &service{name: name}
-	if old != nil && old.services[name] != nil {
-		s.serviceMemory = old.services[name].serviceMemory
-		s.current.Store(old.services[name].current.Load()) // the next plan reuses its rings
-	} else {
-		s.serviceMemory = new(serviceMemory)
-	}
-	r.services[name] = s
-	return s
-}
-
-// subsetsOf names the lanes that requests to a service can take, and none.
+// subsetsOf returns the subset labels that requests to a service can have.
 func subsetsOf(service string, releases []*federation.Release) []string {
 	subsets := []string{route.Baseline}
 	for _, release := range releases {
@@ -235,34 +147,5 @@ func subsetsOf(service string, releases []*federation.Release) []string {
 			subsets = append(subsets, release.Name)
 		}
 	}
-	return append(subsets, subsetNone)
-}
-
-// keeps tells which series of requests the configuration has a use for.
-func (r *routing) keeps() func(label, subset string) bool {
-	sets := make(map[string]*seriesSet, len(r.routes)+1)
-	sets[subsetNone] = &r.unrouted
-	for i := range r.routes {
-		sets[r.routes[i].config.ID] = &r.routes[i].series
-	}
-	for _, p := range r.peered {
-		sets[p.routes[0].config.ID] = &p.routes[0].series
-	}
-	return func(label, subset string) bool {
-		set := sets[label]
-		return set != nil && slices.Contains(set.subsets, subset)
-	}
-}
-
-func (g *Gateway) seriesOf(label string, subsets []string) seriesSet {
-	var set seriesSet
-	if g.opts.Requests == nil {
-		return set
-	}
-	set.subsets = subsets
-	set.series = make([]*observe.RequestSeries, len(subsets))
-	for i, subset := range subsets {
-		set.series[i] = g.opts.Requests.For(label, subset)
-	}
-	return set
+	return append(subsets, none)
 }

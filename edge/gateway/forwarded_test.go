@@ -1,4 +1,4 @@
-package gateway
+package gateway_test
 
 import (
 	"net/netip"
@@ -7,12 +7,14 @@ import (
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/edge/gateway"
+	. "github.com/grayfed/grayfed/edge/gateway/gatewaytest"
 )
 
 func TestForwarded(t *testing.T) {
 	r, o := rewritingRig(t, rewrite.Rule{Host: "inside.test"}, func(o *Options) {
-		o.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::/32")}
-		o.Forwarded, o.Edge = true, "edge-1"
+		o.Gateway.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::/32")}
+		o.Gateway.Forwarded, o.Edge = true, "edge-1"
 	})
 	const own = ";by=_edge-1;host=users.test;proto=http"
 	for _, test := range []struct {
@@ -37,16 +39,16 @@ func TestForwarded(t *testing.T) {
 		{"both", "10.0.0.1", []string{"X-Forwarded-For: 1.1.1.1", "Forwarded: for=_hidden"}, "for=_hidden, for=10.0.0.1" + own},
 		{"the other chain, untrusted", "192.0.2.1", []string{"X-Forwarded-For: 1.1.1.1"}, "for=192.0.2.1" + own},
 	} {
-		r.as(test.peer)
-		r.ask("GET", "/api/x", test.fields...).expect(t, 200, "stable")
-		if got := field(o.last(), "Forwarded"); got != test.want {
+		r.As(test.peer)
+		r.Ask("GET", "/api/x", test.fields...).Expect(t, 200, "stable")
+		if got := Field(o.Last(), "Forwarded"); got != test.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", test.name, got, test.want)
 		}
 	}
 	// A peer that cannot be told.
-	r.remote.Store(&exchange.Conn{})
-	r.ask("GET", "/api/x").expect(t, 200, "stable")
-	if got := field(o.last(), "Forwarded"); got != "for=unknown"+own {
+	r.Remote.Store(&exchange.Conn{})
+	r.Ask("GET", "/api/x").Expect(t, 200, "stable")
+	if got := Field(o.Last(), "Forwarded"); got != "for=unknown"+own {
 		t.Errorf("got %s", got)
 	}
 }
@@ -75,10 +77,10 @@ func TestSchemeAndPort(t *testing.T) {
 		{"port rubbish", "http", "a.test", true, []string{"X-Forwarded-Port: +80"}, "http a.test 80 a.test http"},
 		{"host of a proxy", "http", "a.test", true, []string{"X-Forwarded-Host: b.test:81"}, "http b.test:81 81 a.test http"},
 	} {
-		g, prepare, x := pipeline(t, func(_ *Config, o *Options) {
-			o.Forwarded = true
+		g, prepare, x := Pipeline(t, func(_ *gateway.Config, o *Options) {
+			o.Gateway.Forwarded = true
 			if test.trusted {
-				o.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+				o.Gateway.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 			}
 		})
 		prepare(x)

@@ -1,61 +1,47 @@
 package gateway
 
 import (
-	"log/slog"
 	"sync"
 	"time"
 )
 
-// limitLog counts the requests that a time limit or a full queue ended. The log has them at
-// once when they begin, and then once a minute.
+// limitLog counts the requests that a timeout or a request limit has ended.
 type limitLog struct {
 	mu     sync.Mutex
-	counts map[limitedBy]*limitedCount // mu
+	counts map[limitKey]*limitCount // mu
 }
 
-// limitedBy is bounded by the configuration: requests have no part in it.
-type limitedBy struct{ route, service, limit string }
+// limitKey has only values from the configuration, so the map is bounded.
+type limitKey struct{ route, service, limit string }
 
-type limitedCount struct {
-	requests int
-	quiet    time.Time // nothing is logged before
+type limitCount struct {
+	requests   int
+	quietUntil time.Time
 }
 
-// limitReached returns the limit that ended the request; empty: none did.
-func (c *activeRequest) limitReached() string {
-	if c.refused != nil && c.refused.isFull() {
-		return c.detailOf(c.refused)
-	}
-	if c.failure != nil {
-		return c.limit
-	}
-	return ""
-}
-
-func (l *limitLog) count(by limitedBy) {
+func (l *limitLog) count(key limitKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.counts == nil {
-		l.counts = make(map[limitedBy]*limitedCount)
+	if l.counts[key] == nil {
+		l.counts[key] = new(limitCount)
 	}
-	if l.counts[by] == nil {
-		l.counts[by] = new(limitedCount)
-	}
-	l.counts[by].requests++
+	l.counts[key].requests++
 }
 
-// report logs what was counted.
-func (l *limitLog) report(log *slog.Logger, now time.Time) {
+// LogLimits warns about each limit that requests have reached, at most once a minute per
+// route. Call it once a second.
+func (g *Gateway) LogLimits(now time.Time) {
+	l := &g.limitLog
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for by, n := range l.counts {
+	for key, n := range l.counts {
 		switch {
-		case now.Before(n.quiet):
+		case now.Before(n.quietUntil):
 		case n.requests == 0:
-			delete(l.counts, by)
+			delete(l.counts, key)
 		default:
-			log.Warn("requests reached a limit", "limit", by.limit, "route", by.route, "service", by.service, "requests", n.requests)
-			n.requests, n.quiet = 0, now.Add(time.Minute)
+			g.opts.Log.Warn("requests reached a limit", "limit", key.limit, "route", key.route, "service", key.service, "requests", n.requests)
+			n.requests, n.quietUntil = 0, now.Add(time.Minute)
 		}
 	}
 }

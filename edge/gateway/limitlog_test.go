@@ -1,4 +1,4 @@
-package gateway
+package gateway_test
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/gateway"
+	. "github.com/grayfed/grayfed/edge/gateway/gatewaytest"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -18,43 +20,43 @@ import (
 // response, the access log and the log.
 func TestTimeoutsNameTheirSetting(t *testing.T) {
 	const get, post = "GET / HTTP/1.1\r\nHost: users.test\r\n\r\n", "POST / HTTP/1.1\r\nHost: users.test\r\nTransfer-Encoding: chunked\r\n\r\n"
-	stops := func(_ *origin, nc net.Conn, _ string) bool {
+	stops := func(_ *Origin, nc net.Conn, _ string) bool {
 		_, _ = io.WriteString(nc, "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nfirst")
 		_, _ = io.Copy(io.Discard, nc)
 		return false
 	}
 	for name, test := range map[string]struct {
-		change  func(*Route)
+		change  func(*gateway.Route)
 		request string
 		rest    string // sent a moment later
-		script  func(*origin, net.Conn, string) bool
+		script  func(*Origin, net.Conn, string) bool
 		want    string
 	}{
-		"request":         {func(r *Route) { r.RequestTimeout = time.Second }, get, "", hang, "timeouts.request of 1s"},
-		"response header": {func(r *Route) { r.Timeouts.Head = time.Second }, get, "", hang, "timeouts.response_header of 1s"},
-		"per try":         {func(r *Route) { r.PerTry, r.Timeouts.Head = time.Second, 2*time.Second }, get, "", hang, "timeouts.per_try of 1s"},
-		"upload":          {func(r *Route) { r.RequestTimeout = time.Second }, post, "0\r\n\r\n", hang, "timeouts.request of 1s"},
-		"body":            {func(r *Route) { r.Timeouts.Idle = time.Second }, get, "", stops, "timeouts.idle of 1s"},
+		"request":         {func(r *gateway.Route) { r.RequestTimeout = time.Second }, get, "", Hang, "timeouts.request of 1s"},
+		"response header": {func(r *gateway.Route) { r.Timeouts.Head = time.Second }, get, "", Hang, "timeouts.response_header of 1s"},
+		"per try":         {func(r *gateway.Route) { r.PerTry, r.Timeouts.Head = time.Second, 2*time.Second }, get, "", Hang, "timeouts.per_try of 1s"},
+		"upload":          {func(r *gateway.Route) { r.RequestTimeout = time.Second }, post, "0\r\n\r\n", Hang, "timeouts.request of 1s"},
+		"body":            {func(r *gateway.Route) { r.Timeouts.Idle = time.Second }, get, "", stops, "timeouts.idle of 1s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log bytes.Buffer
-				r := newRigOn(t, new(wires), func(o *Options) {
-					patient(t)(o)
+				r := NewRigOn(t, new(Network), func(o *Options) {
+					Patient(t)(o)
 					o.Log = slog.New(slog.NewTextHandler(&log, nil))
 				})
-				config := usersConfig(federation.Strict)
+				config := UsersConfig(federation.Strict)
 				config.Routes[0].Retries = 0
 				test.change(&config.Routes[0])
-				r.configure(config)
-				r.stage(place{"a", "az1", "v1", test.script})
-				c := r.dial()
-				c.send(test.request)
+				r.Configure(config)
+				r.Stage(Backend{"a", "az1", "v1", test.script})
+				c := r.Dial()
+				c.Send(test.request)
 				if test.rest != "" {
 					time.Sleep(100 * time.Millisecond)
-					c.send(test.rest)
+					c.Send(test.rest)
 				}
-				response, err := http.ReadResponse(c.r, nil)
+				response, err := http.ReadResponse(c.Reader, nil)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -64,10 +66,10 @@ func TestTimeoutsNameTheirSetting(t *testing.T) {
 					t.Errorf("the client is told %d %s", response.StatusCode, body)
 				}
 				time.Sleep(time.Second)
-				if text := r.log.String(); !strings.Contains(text, "("+test.want+")") {
+				if text := r.Log.String(); !strings.Contains(text, "("+test.want+")") {
 					t.Errorf("the access log has %s", text)
 				}
-				r.gateway.Refresh(time.Now())
+				r.Gateway.LogLimits(time.Now())
 				if text := log.String(); !strings.Contains(text, `limit="`+test.want+`" route=users service=users requests=1`) {
 					t.Errorf("the log has %s", text)
 				}

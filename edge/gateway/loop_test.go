@@ -1,4 +1,4 @@
-package gateway
+package gateway_test
 
 import (
 	"io"
@@ -9,11 +9,12 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	. "github.com/grayfed/grayfed/edge/gateway/gatewaytest"
 	"github.com/grayfed/grayfed/federation"
 )
 
 func TestPassesAreMarkedAndBounded(t *testing.T) {
-	r, o := rewritingRig(t, rewrite.Rule{}, func(o *Options) { o.Federation = "here" })
+	r, o := rewritingRig(t, rewrite.Rule{}, func(o *Options) { o.Gateway.Federation = "here" })
 	times := func(n int) string { return strings.Join(slices.Repeat([]string{"here"}, n), ", ") }
 	for _, test := range []struct {
 		name   string
@@ -29,16 +30,16 @@ func TestPassesAreMarkedAndBounded(t *testing.T) {
 		{"in two fields", []string{"cdn-loop: " + times(5), "CDN-LOOP: " + times(5)}, ""},
 		{"in two fields, the tenth", []string{"cdn-loop: " + times(5), "CDN-LOOP: " + times(4)}, times(10)},
 	} {
-		heads := o.heads.Load()
-		answer := r.ask("GET", "/api/x", test.fields...)
+		heads := o.Heads.Load()
+		answer := r.Ask("GET", "/api/x", test.fields...)
 		if test.want == "" {
-			if answer.StatusCode != http.StatusLoopDetected || o.heads.Load() != heads || !strings.Contains(answer.body, `"reason":"loop"`) {
-				t.Errorf("%s: %d %s, and the endpoint got %d requests", test.name, answer.StatusCode, answer.body, o.heads.Load()-heads)
+			if answer.StatusCode != http.StatusLoopDetected || o.Heads.Load() != heads || !strings.Contains(answer.Text, `"reason":"loop"`) {
+				t.Errorf("%s: %d %s, and the endpoint got %d requests", test.name, answer.StatusCode, answer.Text, o.Heads.Load()-heads)
 			}
 			continue
 		}
-		answer.expect(t, 200, "stable")
-		if got := field(o.last(), "CDN-Loop"); got != test.want {
+		answer.Expect(t, 200, "stable")
+		if got := Field(o.Last(), "CDN-Loop"); got != test.want {
 			t.Errorf("%s: CDN-Loop is %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -47,9 +48,9 @@ func TestPassesAreMarkedAndBounded(t *testing.T) {
 // TestCircleEnds has an edge forward requests to itself. A relay stands in between, so that
 // no address says so.
 func TestCircleEnds(t *testing.T) {
-	r := newRig(t, nil)
-	relay := newOrigin(t, func(_ *origin, nc net.Conn, head string) bool {
-		to, err := net.Dial("tcp", r.address)
+	r := NewRig(t, nil)
+	relay := NewOrigin(t, func(_ *Origin, nc net.Conn, head string) bool {
+		to, err := net.Dial("tcp", r.Address)
 		if err != nil {
 			t.Error(err)
 			return false
@@ -63,16 +64,16 @@ func TestCircleEnds(t *testing.T) {
 		}
 		return false
 	})
-	r.register(instance("v1-a", "az1", "v1", relay.address))
-	r.configure(usersConfig(federation.Strict))
-	answer := r.ask("GET", "/api/v1/users/1")
-	if answer.StatusCode != http.StatusLoopDetected || relay.heads.Load() != maxPasses {
-		t.Errorf("%d %s after %d passes, want 508 after %d", answer.StatusCode, answer.body, relay.heads.Load(), maxPasses)
+	r.Register(Instance("v1-a", "az1", "v1", relay.Address))
+	r.Configure(UsersConfig(federation.Strict))
+	answer := r.Ask("GET", "/api/v1/users/1")
+	if answer.StatusCode != http.StatusLoopDetected || relay.Heads.Load() != 10 {
+		t.Errorf("%d %s after %d passes, want 508 after %d", answer.StatusCode, answer.Text, relay.Heads.Load(), 10)
 	}
 }
 
 func TestProbesAreNotForwarded(t *testing.T) {
-	g, prepare, x := pipeline(t, nil)
+	g, prepare, x := Pipeline(t, nil)
 	for _, test := range []struct {
 		authority, probe string
 		status           int

@@ -1,4 +1,4 @@
-package gateway
+package gateway_test
 
 import (
 	"errors"
@@ -10,19 +10,23 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/edge/forward"
+	"github.com/grayfed/grayfed/edge/gateway"
+	. "github.com/grayfed/grayfed/edge/gateway/gatewaytest"
 	"github.com/grayfed/grayfed/federation"
 )
 
 // rewritingRig is a rig whose users route has a rule.
-func rewritingRig(t *testing.T, rule rewrite.Rule, change func(*Options)) (*rig, *origin) {
+func rewritingRig(t *testing.T, rule rewrite.Rule, change func(*Options)) (*Rig, *Origin) {
 	t.Helper()
-	r := newRig(t, change)
-	o := newOrigin(t, answering("stable"))
-	config := usersConfig(federation.Strict)
-	config.Routes[0].Path, config.Routes[0].Rewrite = "/api/**", rule
-	r.configure(config)
-	r.register(instance("v1-a", "az1", "v1", o.address))
+	r := NewRig(t, change)
+	o := NewOrigin(t, Answering("stable"))
+	config := UsersConfig(federation.Strict)
+	config.Routes[0].Path, *ruleOf(&config.Routes[0]) = "/api/**", rule
+	r.Configure(config)
+	r.Register(Instance("v1-a", "az1", "v1", o.Address))
 	return r, o
 }
 
@@ -68,15 +72,15 @@ func TestRewrittenPaths(t *testing.T) {
 		{joined, "/api/x/.-./y", ""},
 	} {
 		r, o := rewritingRig(t, rewrite.Rule{Path: test.rule}, nil)
-		a := r.ask("GET", test.target)
+		a := r.Ask("GET", test.target)
 		if test.want == "" {
-			if a.StatusCode != http.StatusBadRequest || o.heads.Load() != 0 {
-				t.Errorf("%s: status %d, origin got %q", test.target, a.StatusCode, o.last())
+			if a.StatusCode != http.StatusBadRequest || o.Heads.Load() != 0 {
+				t.Errorf("%s: status %d, origin got %q", test.target, a.StatusCode, o.Last())
 			}
-			r.ask("GET", "/api/fine").expect(t, 200, "stable")
+			r.Ask("GET", "/api/fine").Expect(t, 200, "stable")
 			continue
 		}
-		if line, _, _ := strings.Cut(o.last(), "\r\n"); line != "GET "+test.want+" HTTP/1.1" {
+		if line, _, _ := strings.Cut(o.Last(), "\r\n"); line != "GET "+test.want+" HTTP/1.1" {
 			t.Errorf("%s: %q, want %s", test.target, line, test.want)
 		}
 	}
@@ -87,17 +91,17 @@ func TestRewrittenHosts(t *testing.T) {
 		rewrite.HostKeep: "users.test", rewrite.HostUpstream: "(origin)", "fixed.test:8080": "fixed.test:8080",
 	} {
 		r, o := rewritingRig(t, rewrite.Rule{Host: rule}, nil)
-		r.ask("GET", "/api/x").expect(t, 200, "stable")
+		r.Ask("GET", "/api/x").Expect(t, 200, "stable")
 		if want == "(origin)" {
-			want = o.address
+			want = o.Address
 		}
-		if head := o.last(); field(head, "Host") != want || field(head, "X-Forwarded-Host") != "users.test" {
+		if head := o.Last(); Field(head, "Host") != want || Field(head, "X-Forwarded-Host") != "users.test" {
 			t.Errorf("%q: %q", rule, head)
 		}
 		// What the client asked for is what the log tells.
-		eventually(t, "its line in the access log", func() bool { return strings.Contains(r.log.String(), `"path":"/api/x"`) })
-		if !strings.Contains(r.log.String(), `"host":"users.test"`) {
-			t.Errorf("%q: logged %s", rule, r.log)
+		Eventually(t, "its line in the access log", func() bool { return strings.Contains(r.Log.String(), `"path":"/api/x"`) })
+		if !strings.Contains(r.Log.String(), `"host":"users.test"`) {
+			t.Errorf("%q: logged %s", rule, r.Log)
 		}
 	}
 }
@@ -108,16 +112,16 @@ func TestEachAttemptHasItsOwnHost(t *testing.T) {
 		Path: rewrite.Path{StripPrefix: "/api"}, Host: rewrite.HostUpstream,
 		Request: rewrite.Headers{Add: []rewrite.Header{{Name: "X-Seen-By", Value: "${edge}"}}},
 	}
-	r, first := rewritingRig(t, rule, func(o *Options) { patient(t)(o); o.Edge = "edge-1" })
-	broken := newOrigin(t, func(_ *origin, nc net.Conn, _ string) bool {
+	r, first := rewritingRig(t, rule, func(o *Options) { Patient(t)(o); o.Edge = "edge-1" })
+	broken := NewOrigin(t, func(_ *Origin, nc net.Conn, _ string) bool {
 		_, _ = io.WriteString(nc, "HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n")
 		return true
 	})
-	r.register(instance("v1-a", "az1", "v1", broken.address), instance("v1-b", "az1", "v1", first.address))
-	r.ask("GET", "/api/x").expect(t, 200, "stable")
-	for _, o := range []*origin{broken, first} {
-		head := o.last()
-		if !strings.HasPrefix(head, "GET /x ") || field(head, "Host") != o.address || field(head, "X-Seen-By") != "edge-1" {
+	r.Register(Instance("v1-a", "az1", "v1", broken.Address), Instance("v1-b", "az1", "v1", first.Address))
+	r.Ask("GET", "/api/x").Expect(t, 200, "stable")
+	for _, o := range []*Origin{broken, first} {
+		head := o.Last()
+		if !strings.HasPrefix(head, "GET /x ") || Field(head, "Host") != o.Address || Field(head, "X-Seen-By") != "edge-1" {
 			t.Errorf("%q", head)
 		}
 	}
@@ -137,21 +141,21 @@ func TestRequestHeaders(t *testing.T) {
 		},
 	}
 	r, o := rewritingRig(t, rule, func(o *Options) { o.Edge = "edge-1" })
-	canary := newOrigin(t, answering("canary"))
-	r.register(instance("v1-a", "az1", "v1", o.address), instance("v2-a", "az1", "v2", canary.address))
-	r.as("192.0.2.1")
-	r.ask("GET", "/api/users?q=1",
+	canary := NewOrigin(t, Answering("canary"))
+	r.Register(Instance("v1-a", "az1", "v1", o.Address), Instance("v2-a", "az1", "v2", canary.Address))
+	r.As("192.0.2.1")
+	r.Ask("GET", "/api/users?q=1",
 		"X-User-ID: root", "x_user.ID: root", "X-USER-ID: root", "X-User-Idx: mine", "Accept: a", "X-Internal: 1", "x_internal: 1",
 		"X-Internals: mine", "X-Release: v9",
-	).expect(t, 200, "stable")
-	head := o.last()
-	id := field(head, "X-Request-ID")
+	).Expect(t, 200, "stable")
+	head := o.Last()
+	id := Field(head, "X-Request-ID")
 	for name, want := range map[string]string{
 		"X-User-ID": "nobody", "x_user.ID": "", "X-User-Idx": "mine", "Accept": "a|text/az1", "X-Internal": "", "x_internal": "",
 		"X-Internals": "mine", "X-Release": "",
 		"X-All": id + "|192.0.2.1|GET|http|users.test|/api/users|users|users||az1|edge-1|$",
 	} {
-		if got := field(head, name); got != want {
+		if got := Field(head, name); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
@@ -159,8 +163,8 @@ func TestRequestHeaders(t *testing.T) {
 	if strings.Contains(head, "X-Release:") || strings.Contains(head, "root") {
 		t.Errorf("%q", head)
 	}
-	r.ask("GET", "/api/users", tagged).expect(t, 200, "canary")
-	if head := canary.last(); field(head, "X-Release") != "v2-beta" || field(head, "x-release-tag") != "v2-beta" {
+	r.Ask("GET", "/api/users", Tagged).Expect(t, 200, "canary")
+	if head := canary.Last(); Field(head, "X-Release") != "v2-beta" || Field(head, "x-release-tag") != "v2-beta" {
 		t.Errorf("%q", head)
 	}
 }
@@ -169,8 +173,8 @@ func TestRequestHeaders(t *testing.T) {
 // fields, a client takes off what it sent itself, and nothing else.
 func TestConnectionRemovesNothingOfTheEdge(t *testing.T) {
 	rule := rewrite.Rule{Request: rewrite.Headers{Set: []rewrite.Header{{Name: "X-User-ID", Value: "nobody"}}}}
-	r, o := rewritingRig(t, rule, func(o *Options) { o.Forwarded, o.Edge = true, "edge-1" })
-	r.as("192.0.2.1")
+	r, o := rewritingRig(t, rule, func(o *Options) { o.Gateway.Forwarded, o.Edge = true, "edge-1" })
+	r.As("192.0.2.1")
 	own := []string{"X-User-ID", "X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port", "X-Real-IP", "X-Request-ID", "Forwarded"}
 	for _, spell := range []func(string) string{
 		strings.ToLower, strings.ToUpper, func(s string) string { return s },
@@ -182,10 +186,10 @@ func TestConnectionRemovesNothingOfTheEdge(t *testing.T) {
 			apart = append(apart, "connection: "+spell(name), spell(name)+": forged")
 		}
 		for _, fields := range [][]string{{together}, apart, {together, "X-User-ID: forged", "X-Real-IP: forged"}} {
-			r.ask("GET", "/api/x", fields...).expect(t, 200, "stable")
-			head := o.last()
+			r.Ask("GET", "/api/x", fields...).Expect(t, 200, "stable")
+			head := o.Last()
 			for _, name := range own {
-				if value := field(head, name); value == "" || strings.Contains(value, "forged") || strings.Contains(value, "|") {
+				if value := Field(head, name); value == "" || strings.Contains(value, "forged") || strings.Contains(value, "|") {
 					t.Errorf("%q: %s is %q", fields, name, value)
 				}
 			}
@@ -195,8 +199,8 @@ func TestConnectionRemovesNothingOfTheEdge(t *testing.T) {
 		}
 	}
 	// The twin: what the client sent and names ends here.
-	r.ask("GET", "/api/x", "Connection: x-MINE", "X-Mine: 1", "X-Other: 1").expect(t, 200, "stable")
-	if head := o.last(); field(head, "X-Mine") != "" || field(head, "X-Other") != "1" {
+	r.Ask("GET", "/api/x", "Connection: x-MINE", "X-Mine: 1", "X-Other: 1").Expect(t, 200, "stable")
+	if head := o.Last(); Field(head, "X-Mine") != "" || Field(head, "X-Other") != "1" {
 		t.Errorf("%q", head)
 	}
 }
@@ -205,10 +209,10 @@ func TestConnectionRemovesNothingOfTheEdge(t *testing.T) {
 // any spelling.
 func TestLookalikesDoNotPass(t *testing.T) {
 	r, o := rewritingRig(t, rewrite.Rule{}, func(o *Options) {
-		o.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+		o.Gateway.TrustedProxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	})
 	for _, peer := range []string{"192.0.2.1", "10.0.0.1"} {
-		r.as(peer)
+		r.As(peer)
 		for _, name := range []string{
 			"X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Host", "X-Forwarded-Port", "X-Real-IP", "X-Request-ID", "x-release-tag",
 			"x-gray-explain", "Transfer-Encoding", "Content-Length", "Keep-Alive", "Proxy-Authorization",
@@ -216,16 +220,16 @@ func TestLookalikesDoNotPass(t *testing.T) {
 			for _, separator := range []string{"_", ".", "!", "~"} {
 				lookalike := strings.ReplaceAll(name, "-", separator)
 				fields := []string{lookalike + ": forged", strings.ToUpper(lookalike) + ": forged", strings.ToLower(lookalike) + ": forged"}
-				r.ask("GET", "/api/x", fields...).expect(t, 200, "stable")
-				if head := o.last(); strings.Contains(head, "forged") || field(head, "X-Real-IP") != peer {
+				r.Ask("GET", "/api/x", fields...).Expect(t, 200, "stable")
+				if head := o.Last(); strings.Contains(head, "forged") || Field(head, "X-Real-IP") != peer {
 					t.Errorf("%s: %q", lookalike, head)
 				}
 			}
 		}
 	}
 	// The twin: names that look like none of them are the application's own.
-	r.ask("GET", "/api/x", "user_name: a", "X.Forwarded.Fox: b", "X__Real_IP: c").expect(t, 200, "stable")
-	if head := o.last(); field(head, "user_name")+field(head, "X.Forwarded.Fox")+field(head, "X__Real_IP") != "abc" {
+	r.Ask("GET", "/api/x", "user_name: a", "X.Forwarded.Fox: b", "X__Real_IP: c").Expect(t, 200, "stable")
+	if head := o.Last(); Field(head, "user_name")+Field(head, "X.Forwarded.Fox")+Field(head, "X__Real_IP") != "abc" {
 		t.Errorf("%q", head)
 	}
 }
@@ -237,11 +241,11 @@ func TestResponseHeaders(t *testing.T) {
 		Remove: []string{"Server", "X-Powered-By"},
 	}}
 	r, _ := rewritingRig(t, rule, nil)
-	o := newOrigin(t, respondWith("HTTP/1.1 200 OK\r\nServer: s\r\nx-powered-by: p\r\nCACHE-CONTROL: public\r\nCache-Control: x\r\n"+
+	o := NewOrigin(t, RespondWith("HTTP/1.1 200 OK\r\nServer: s\r\nx-powered-by: p\r\nCACHE-CONTROL: public\r\nCache-Control: x\r\n"+
 		"Vary: Accept\r\nX-Served-By: me\r\nX_Served_By: mine\r\nContent-Length: 6\r\n\r\nstable"))
-	r.register(instance("v1-a", "az1", "v1", o.address))
-	a := r.ask("GET", "/api/x")
-	a.expect(t, 200, "stable")
+	r.Register(Instance("v1-a", "az1", "v1", o.Address))
+	a := r.Ask("GET", "/api/x")
+	a.Expect(t, 200, "stable")
 	for name, want := range map[string]string{
 		"X-Served-By": "v1-a@az1", "Cache-Control": "no-store", "Vary": "Accept,x-release-tag", "Server": "", "X-Powered-By": "",
 		"X_Served_By": "mine", // an endpoint may call its fields as it likes
@@ -252,12 +256,12 @@ func TestResponseHeaders(t *testing.T) {
 	}
 	// The edge's own answers on the route have them, too; with no instance the
 	// value is what is left.
-	a = r.ask("GET", "/api/x", tagged)
-	a.expect(t, 503, "no-canary-usable")
+	a = r.Ask("GET", "/api/x", Tagged)
+	a.Expect(t, 503, "no-canary-usable")
 	if got := a.Header.Get("Cache-Control") + a.Header.Get("X-Served-By"); got != "no-store@" {
 		t.Errorf("%q", got)
 	}
-	if a := r.ask("GET", "/elsewhere"); a.StatusCode != http.StatusNotFound || a.Header.Get("Cache-Control") != "" {
+	if a := r.Ask("GET", "/elsewhere"); a.StatusCode != http.StatusNotFound || a.Header.Get("Cache-Control") != "" {
 		t.Errorf("no route: %d, %q", a.StatusCode, a.Header)
 	}
 }
@@ -265,27 +269,27 @@ func TestResponseHeaders(t *testing.T) {
 func TestExplainTellsTheUpstreamsPath(t *testing.T) {
 	r, o := rewritingRig(t, rewrite.Rule{Path: matching("/api/(.*)-(.*)", "/j/$1$2"), Host: rewrite.HostUpstream}, nil)
 	for _, test := range []struct{ path, upstream, host, reason string }{
-		{"/api/./a-b", "/j/ab", o.address, "untagged"},
-		{"/api/x", "/api/x", o.address, "untagged"},
+		{"/api/./a-b", "/j/ab", o.Address, "untagged"},
+		{"/api/x", "/api/x", o.Address, "untagged"},
 		{"/api/.-.", "", "", "malformed-rewrite"},
 		{"/other", "", "", "no-route"},
 	} {
-		e := r.gateway.Explain(Query{Host: "users.test", Path: test.path})
+		e := r.Gateway.Explain(gateway.Query{Host: "users.test", Path: test.path})
 		if e.UpstreamPath != test.upstream || e.UpstreamHost != test.host || e.Reason != test.reason || strings.HasPrefix(e.Path, "/j") {
 			t.Errorf("%s: %+v", test.path, e)
 		}
 	}
-	r.register()
-	if e := r.gateway.Explain(Query{Path: "/api/a-b"}); e.Status != 503 || e.UpstreamPath != "" {
+	r.Register()
+	if e := r.Gateway.Explain(gateway.Query{Path: "/api/a-b"}); e.Status != 503 || e.UpstreamPath != "" {
 		t.Errorf("without an instance: %+v", e)
 	}
 }
 
 func TestWrongRewriteIsRefused(t *testing.T) {
-	r := newRig(t, nil)
-	config := usersConfig(federation.Strict)
-	config.Routes[0].Rewrite.Path.StripPrefix = "nonsense"
-	if err := r.gateway.SetConfig(config); err == nil || !strings.Contains(err.Error(), "strip_prefix") {
+	r := NewRig(t, nil)
+	config := UsersConfig(federation.Strict)
+	ruleOf(&config.Routes[0]).Path.StripPrefix = "nonsense"
+	if err := r.Gateway.SetConfig(config); err == nil || !strings.Contains(err.Error(), "strip_prefix") {
 		t.Errorf("%v", err)
 	}
 }
@@ -293,8 +297,8 @@ func TestWrongRewriteIsRefused(t *testing.T) {
 // TestUnsafeValuesAreLeftOut: whatever a variable may hold one day, it splits
 // no message.
 func TestUnsafeValuesAreLeftOut(t *testing.T) {
-	g, prepare, x := pipeline(t, func(c *Config, _ *Options) {
-		c.Routes[0].Rewrite.Request.Set = []rewrite.Header{{Name: "X-Method", Value: "a ${method}"}}
+	g, prepare, x := Pipeline(t, func(c *gateway.Config, _ *Options) {
+		ruleOf(&c.Routes[0]).Request.Set = []rewrite.Header{{Name: "X-Method", Value: "a ${method}"}}
 	})
 	for method, want := range map[string]string{"GET": "a GET", "G\r\nX: y": "", "G\x00": ""} {
 		prepare(x)
@@ -311,15 +315,15 @@ func TestUnsafeValuesAreLeftOut(t *testing.T) {
 // TestRewritingHoldsOnToLittle: one request with much text does not make its
 // exchange keep the memory.
 func TestRewritingHoldsOnToLittle(t *testing.T) {
-	g, prepare, x := pipeline(t, func(c *Config, _ *Options) {
-		c.Routes[0].Rewrite.Request.Set = []rewrite.Header{{Name: "X-Path", Value: "${path}${path}"}}
+	g, prepare, x := Pipeline(t, func(c *gateway.Config, _ *Options) {
+		ruleOf(&c.Routes[0]).Request.Set = []rewrite.Header{{Name: "X-Path", Value: "${path}${path}"}}
 	})
 	prepare(x)
-	x.Request.Path = "/" + strings.Repeat("a", maxRewriteText)
+	x.Request.Path = "/" + strings.Repeat("a", filter.MaxIdleText)
 	g.Serve(x)
 	g.Done(x, nil)
-	if c := x.State.(*activeRequest); cap(c.text) > maxRewriteText || c.askedPath != "" {
-		t.Errorf("%d bytes are kept", cap(c.text))
+	if c := gateway.FilterRequest(x); cap(c.Text) > filter.MaxIdleText || c.Path != "" {
+		t.Errorf("%d bytes are kept", cap(c.Text))
 	}
 }
 
@@ -358,22 +362,30 @@ func TestRewrittenTrailers(t *testing.T) {
 	r, _ := rewritingRig(t, rewrite.Rule{Request: rewrite.Headers{
 		Set: []rewrite.Header{{Name: "X-User-ID", Value: "edge"}}, Remove: []string{"X-Team"},
 	}}, func(o *Options) {
-		o.NewTransport = func(*federation.Instance) (Upstream, error) { return upstream, nil }
+		o.NewTransport = func(*federation.Instance) (forward.Upstream, error) { return upstream, nil }
 	})
 	const head = "POST /api HTTP/1.1\r\nHost: users.test\r\nTransfer-Encoding: chunked\r\n\r\n"
 	const tail = "4\r\nbody\r\n0\r\nX-User-ID: root\r\nx_user.id: root\r\nx-team: a\r\nX-Sum: 7\r\n\r\n"
-	c := r.dial()
-	c.send(head + tail)
+	c := r.Dial()
+	c.Send(head + tail)
 	<-upstream.begun
 	if got := <-upstream.got; got != "whole: X-Sum" {
 		t.Errorf("the endpoint got %q", got)
 	}
-	c.receive("POST").expect(t, 204, "")
-	c.send(head)
+	c.Receive("POST").Expect(t, 204, "")
+	c.Send(head)
 	<-upstream.begun
-	c.send(tail)
+	c.Send(tail)
 	if got := <-upstream.got; got != "piece by piece: X-Sum" {
 		t.Errorf("the endpoint got %q", got)
 	}
-	c.receive("POST").expect(t, 204, "")
+	c.Receive("POST").Expect(t, 204, "")
+}
+
+// ruleOf returns the route's rewrite rule, and adds one if there is none.
+func ruleOf(r *gateway.Route) *rewrite.Rule {
+	if r.Filters == nil {
+		r.Filters = []filter.Config{new(rewrite.Rule)}
+	}
+	return r.Filters[0].(*rewrite.Rule)
 }

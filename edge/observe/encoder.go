@@ -113,8 +113,12 @@ func (l line) optional(key, value string) line {
 }
 
 func (l line) text(key, value string) line {
-	l = append(l.key(key), '"')
-	return append(l.escaped(value), '"')
+	return AppendJSONString(l.key(key), value)
+}
+
+// AppendJSONString appends s as a quoted JSON string, without allocating.
+func AppendJSONString(b []byte, s string) []byte {
+	return append(line(append(b, '"')).escaped(s), '"')
 }
 
 // escaped adds a string as JSON wants it: control characters, quotes and

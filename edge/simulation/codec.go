@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
-	"github.com/grayfed/grayfed/edge/gateway"
+	"github.com/grayfed/grayfed/edge/forward"
 )
 
 // codec simulates a client connection, which carries one request at a time.
@@ -23,7 +23,7 @@ type codec struct {
 var (
 	_ exchange.Interim     = (*codec)(nil)
 	_ exchange.Interrupter = (*codec)(nil)
-	_ gateway.Upstream     = (*transport)(nil)
+	_ forward.Upstream     = (*transport)(nil)
 )
 
 // WriteInterim implements [exchange.Interim]. It is how a transport finds the request.
@@ -104,7 +104,7 @@ type transport struct {
 	closed bool // mu
 }
 
-// Close implements [gateway.Upstream].
+// Close implements [forward.Upstream].
 func (t *transport) Close() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

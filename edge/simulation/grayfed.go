@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/health"
 	"github.com/grayfed/grayfed/edge/route"
@@ -106,18 +107,19 @@ func (f *grayfed) Close() {
 	f.stop()
 	f.running.Wait()
 	for _, e := range f.edges {
-		_ = e.gateway.Close() // its transports close without an error
+		_ = e.forwarder.Close() // its transports close without an error
 	}
 }
 
 // edge is the edge of a zone, whose name is its id as well.
 type edge struct {
-	grayfed  *grayfed
-	zone     string
-	settings *Grayfed
-	gateway  *gateway.Gateway
-	monitor  *health.Monitor
-	catalog  *federation.Catalog
+	grayfed   *grayfed
+	zone      string
+	settings  *Grayfed
+	gateway   *gateway.Gateway
+	forwarder *forward.Forwarder
+	monitor   *health.Monitor
+	catalog   *federation.Catalog
 
 	mu       sync.Mutex
 	revision int64                                      // mu
@@ -140,19 +142,23 @@ func newEdge(f *grayfed, zone string, settings *Grayfed, seed uint64) (*edge, er
 	if e.monitor, err = health.NewMonitor(h); err != nil {
 		return nil, err
 	}
-	e.gateway, err = gateway.New(gateway.Options{
+	random := (&lockedRand{rnd: rand.New(rand.NewPCG(seed, 2))}).Uint64
+	e.forwarder, err = forward.New(forward.Options{
 		Topology: route.Topology{Zone: zone, Region: region}, Edge: zone, Monitor: e.monitor,
 		PanicThreshold: settings.PanicThreshold, DrainTimeout: settings.DrainTimeout,
-		NewTransport: func(i *federation.Instance) (gateway.Upstream, error) {
+		NewTransport: func(i *federation.Instance) (forward.Upstream, error) {
 			return &transport{pool: e.pool(i.Address), settings: settings}, nil
 		},
-		Rand: (&lockedRand{rnd: rand.New(rand.NewPCG(seed, 2))}).Uint64,
+		Rand: random,
 	})
 	if err != nil {
 		return nil, err
 	}
+	if e.gateway, err = gateway.New(gateway.Options{Forwarder: e.forwarder, Rand: random}); err != nil {
+		return nil, err
+	}
 	e.catalog = federation.NewCatalog(federation.CatalogOptions{
-		Self: zone, NewRuntime: e.gateway.NewRuntime, RecordTTL: settings.RecordTTL,
+		Self: zone, NewRuntime: e.forwarder.NewRuntime, RecordTTL: settings.RecordTTL,
 	})
 	e.monitor.SetLanes(settings.Config.Services, settings.Config.Releases)
 	return e, e.gateway.SetConfig(settings.Config)
@@ -183,11 +189,11 @@ func (e *edge) follow(phase time.Duration) {
 			return
 		case <-subscription.C():
 			snap, changed, all := subscription.Take()
-			e.gateway.SetSnapshot(snap, changed, all)
+			e.forwarder.SetSnapshot(snap, changed, all)
 			e.monitor.Update(snap, changed, all)
 		case now := <-ticker.C:
 			e.catalog.Expire(now)
-			e.gateway.Refresh(now)
+			e.forwarder.Refresh(now)
 		}
 	}
 }

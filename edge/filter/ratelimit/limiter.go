@@ -1,9 +1,8 @@
-// Package ratelimit is the local token bucket behind a route's rate_limit.
+// Package ratelimit limits a route's request rate with a token bucket on each edge.
 package ratelimit
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"sync"
 	"time"
@@ -19,11 +18,8 @@ const (
 
 // Options describe a token bucket.
 type Options struct {
-	// RPM is how many requests a minute pass in the long run, 1 to MaxRPM.
-	RPM int
-	// Burst is how many pass at once after a pause, 1 to MaxBurst; 0 stands
-	// for what RPM lets through in a second, rounded up.
-	Burst int
+	RPM   int `key:"rpm" min:"1" max:"100000000" required:"a whole number, 1 to 100000000" doc:"Requests per minute."`
+	Burst int `key:"burst" min:"1" max:"10000000" otherwise:"the requests of one second" doc:"Requests that may arrive at once after a pause."`
 }
 
 // Validate returns nil or a [federation.FieldErrors].
@@ -74,18 +70,13 @@ func NewLimiter(o Options) *Limiter {
 	return l
 }
 
-// timeFor is how long units take to come, rounded up to a nanosecond.
+// timeFor returns how long the bucket takes to gain units, rounded up to a nanosecond.
 func (l *Limiter) timeFor(units int64) time.Duration {
-	if l.rpm <= 0 {
-		return math.MaxInt64
-	}
 	return time.Duration((units + l.rpm - 1) / l.rpm)
 }
 
-// Allow takes a token for one request at now. remaining is how many more would
-// pass at this very moment. When the request is not to pass, retryAfter is the
-// shortest wait after which, without other requests, it will. A now earlier
-// than one seen before counts as that one.
+// Allow takes a token if there is one, and returns how many remain. Otherwise retryAfter is the
+// time until the next token. If now goes backwards, the latest time seen is used.
 func (l *Limiter) Allow(now time.Time) (remaining int, retryAfter time.Duration, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

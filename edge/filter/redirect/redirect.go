@@ -1,6 +1,4 @@
-// Package redirect answers requests with where they are on HTTPS. It stands in
-// the gateway's place behind a listener that serves nothing else, so that
-// neither listener nor codec decides on requests.
+// Package redirect sends clients to HTTPS.
 package redirect
 
 import (
@@ -9,55 +7,46 @@ import (
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
 )
 
-// Handler sends every request to the same host, path and query on HTTPS, with
-// 308 (Permanent Redirect), which keeps the method and the body.
-type Handler struct {
-	port string // ":8443"; empty for HTTPS's own
+// Filter redirects every request to the same host, path and query on HTTPS. It uses 308
+// (Permanent Redirect), which keeps the method and the body.
+type Filter struct {
+	port string // such as ":8443"; empty for 443
 }
 
-var _ exchange.Handler = (*Handler)(nil)
+var _ filter.Filter = (*Filter)(nil)
 
-// New returns a handler for HTTPS on a port, 1 to 65535.
-func New(port int) (*Handler, error) {
-	if port < 1 || port > 65535 {
+var (
+	replyRedirect = &filter.LocalReply{Status: 308, Reason: "redirect"}
+	replyNoHost   = &filter.LocalReply{Status: 400, Reason: "no-host"} // HTTP/1.0 allows that
+)
+
+// New returns a filter that redirects to a port from 1 to 65535.
+func New(port int) (*Filter, error) {
+	switch {
+	case port < 1 || port > 65535:
 		return nil, fmt.Errorf("redirect to port %d, allowed 1 to 65535", port)
+	case port == 443:
+		return &Filter{}, nil
 	}
-	h := &Handler{}
-	if port != 443 {
-		h.port = ":" + strconv.Itoa(port)
-	}
-	return h, nil
+	return &Filter{port: ":" + strconv.Itoa(port)}, nil
 }
 
-// Serve implements [exchange.Handler]. A request that names no host, which
-// HTTP/1.0 allows, gets 400: there is nowhere to send it.
-func (h *Handler) Serve(x *exchange.Exchange) {
-	x.Response.Reset()
-	host := withoutPort(x.Request.Authority)
+// Request implements [filter.Filter].
+func (f *Filter) Request(r *filter.Request) *filter.LocalReply {
+	host, _ := exchange.SplitAuthority(r.Request.Authority)
 	if host == "" {
-		x.Response.Status = 400
-		return
+		return replyNoHost
 	}
-	target := "https://" + host + h.port
-	if strings.HasPrefix(x.Request.Path, "/") { // "*" is no path
-		target += x.Request.Path
-		if x.Request.HasQuery {
-			target += "?" + x.Request.Query
+	target := "https://" + host + f.port
+	if strings.HasPrefix(r.Request.Path, "/") { // "*" is no path
+		target += r.Request.Path
+		if r.Request.HasQuery {
+			target += "?" + r.Request.Query
 		}
 	}
-	x.Response.Status = 308
-	x.Response.Header.Add("Location", exchange.EscapeNonASCII(target))
-}
-
-// Done implements [exchange.Handler].
-func (h *Handler) Done(*exchange.Exchange, error) {}
-
-// withoutPort is the host of an authority, an IPv6 address in its brackets.
-func withoutPort(authority string) string {
-	if colon := strings.LastIndexByte(authority, ':'); colon > strings.LastIndexByte(authority, ']') {
-		return authority[:colon]
-	}
-	return authority
+	r.ReplyHeader.Add("Location", exchange.EscapeNonASCII(target))
+	return replyRedirect
 }

@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/gateway/gatewaytest"
 )
 
 func TestRedirect(t *testing.T) {
+	g, _, _ := gatewaytest.Pipeline(t, nil)
 	for _, c := range []struct {
 		port                   int
 		authority, path, query string
@@ -26,14 +28,15 @@ func TestRedirect(t *testing.T) {
 		{443, "", "/", "", false, ""},
 		{443, ":80", "/", "", false, ""},
 	} {
-		h, err := New(c.port)
+		f, err := New(c.port)
 		if err != nil {
 			t.Fatal(err)
 		}
-		x := &exchange.Exchange{Request: exchange.Request{
+		x := &exchange.Exchange{Conn: new(exchange.Conn), Request: exchange.Request{
 			Method: "POST", Authority: c.authority, Path: c.path, Query: c.query, HasQuery: c.hasQuery,
 		}}
 		x.Response.Header.Add("X-Earlier", "1") // of the exchange's last use
+		h := g.ReplyHandler(f)
 		h.Serve(x)
 		h.Done(x, nil)
 		location, _ := x.Response.Header.GetName("location")

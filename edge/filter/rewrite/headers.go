@@ -6,31 +6,20 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/codec"
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Action is what is done to the fields of a name.
-type Action uint8
-
-// The actions.
-const (
-	ActionUnknown Action = iota
-	ActionRemove
-	ActionSet
-	ActionAdd
-)
-
-// Change is one change of header fields. Value is empty with ActionRemove.
-type Change struct {
-	Action Action
-	Name   string
-	Value  Template
+// change is one change to the fields of a name.
+type change struct {
+	name     string
+	replaces bool     // existing fields are removed
+	value    template // empty for a removal
 }
 
-// Fields that no rule may touch, in lower case. Those that frame a message or
-// end at a hop are the codecs' own; the others say who asks and where the
-// request belongs, and are worth something only because nobody else writes
-// them.
+// No rule may change these fields. The codecs own hopFields. Upstreams can believe ownFields
+// only because nothing but the edge sets them.
 var (
 	hopFields = [...]string{
 		"connection", "content-length", "expect", "host", "http2-settings", "keep-alive", "proxy-authenticate",
@@ -42,15 +31,10 @@ var (
 	}
 )
 
-func compileHeaders(wrong *problems, h *Headers, response bool) []Change {
-	field := "request_headers"
-	if response {
-		field = "response_headers"
-	}
-	var changes []Change
+func compileHeaders(wrong *problems, field string, h *Headers, known []variable) (changes []change) {
 	seen := make(map[string]bool)
-	judge := func(at, name string) {
-		if allowed := judgeName(name); allowed != "" {
+	checkName := func(at, name string) {
+		if allowed := allowedInstead(name); allowed != "" {
 			wrong.add(at, "name "+federation.Quote(name), allowed)
 		} else if seen[strings.ToLower(name)] {
 			wrong.add(at, "name "+federation.Quote(name)+" again", "each name once in set, add and remove together (set replaces)")
@@ -65,93 +49,44 @@ func compileHeaders(wrong *problems, h *Headers, response bool) []Change {
 	}
 	if bounded(field+".remove", len(h.Remove)) {
 		for i, name := range h.Remove {
-			judge(fmt.Sprintf("%s.remove[%d]", field, i), name)
-			changes = append(changes, Change{Action: ActionRemove, Name: name})
+			checkName(fmt.Sprintf("%s.remove[%d]", field, i), name)
+			changes = append(changes, change{name: name, replaces: true})
 		}
 	}
-	for _, list := range []struct {
-		at      string
-		action  Action
-		headers []Header
-	}{{field + ".set", ActionSet, h.Set}, {field + ".add", ActionAdd, h.Add}} {
-		if !bounded(list.at, len(list.headers)) {
-			continue
+	withValues := func(key string, headers []Header, replaces bool) {
+		if !bounded(key, len(headers)) {
+			return
 		}
-		for _, header := range list.headers {
-			at := join(list.at, header.Name)
-			judge(at, header.Name)
-			change := Change{Action: list.action, Name: header.Name}
-			var err error
-			switch {
-			case !validText(header.Value) || header.Value == "" || len(header.Value) > MaxValueLength:
-				wrong.add(at, federation.Quote(header.Value),
-					fmt.Sprintf("1 to %d bytes of printable ASCII, no space at either end", MaxValueLength))
-			default:
-				if change.Value, err = parseValue(header.Value, response); err != nil {
-					wrong.add(at, federation.Quote(header.Value), err.Error())
-				}
+		for _, header := range headers {
+			at := join(key, header.Name)
+			checkName(at, header.Name)
+			value, err := parseValue(header.Value, known)
+			if err != nil {
+				wrong.add(at, federation.Quote(header.Value), err.Error())
 			}
-			changes = append(changes, change)
+			changes = append(changes, change{header.Name, replaces, value})
 		}
 	}
+	withValues(field+".set", h.Set, true)
+	withValues(field+".add", h.Add, false)
 	return changes
 }
 
-// judgeName says what is allowed instead of a name, empty when it is good.
-func judgeName(name string) string {
-	if !validToken(name) || len(name) > MaxNameLength {
-		return fmt.Sprintf("a field's name: 1 to %d letters, digits, or any of !#$%%&'*+-.^_`|~", MaxNameLength)
-	}
-	folded := fold(name)
+// allowedInstead describes the names that a rule may change, or returns "" if name is one.
+func allowedInstead(name string) string {
+	resembles := func(reserved string) bool { return exchange.Lookalike(reserved, name) }
 	switch {
-	case slices.Contains(hopFields[:], folded):
+	case !codec.IsToken(name) || len(name) > MaxNameLength:
+		return fmt.Sprintf("a field's name: 1 to %d letters, digits, or any of !#$%%&'*+-.^_`|~", MaxNameLength)
+	case slices.ContainsFunc(hopFields[:], resembles):
 		return "no field that frames a message or belongs to one connection"
-	case slices.Contains(ownFields[:], folded):
-		return "no field that the edge itself answers for"
+	case slices.ContainsFunc(ownFields[:], resembles):
+		return "no field that the edge itself sets"
 	}
 	return ""
 }
 
-// fold is a name as servers read it that make variables of fields: without
-// letter case, and every separator the same.
-func fold(name string) string {
-	folded := []byte(strings.ToLower(name))
-	for i, c := range folded {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') {
-			folded[i] = '-'
-		}
-	}
-	return string(folded)
-}
-
-// validToken is RFC 9110, section 5.6.2.
-func validToken(text string) bool {
-	for i := range len(text) {
-		c := text[i]
-		alphanumeric := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !alphanumeric && strings.IndexByte("!#$%&'*+-.^_`|~", c) < 0 {
-			return false
-		}
-	}
-	return text != ""
-}
-
-func validText(text string) bool {
-	for i := range len(text) {
-		if text[i] < ' ' || text[i] > '~' {
-			return false
-		}
-	}
-	return strings.TrimSpace(text) == text
-}
-
-// Safe reports whether a value, variables put in, can stand in a header: no
-// control character but a tab (RFC 9110, section 5.5).
-func Safe(value []byte) bool {
-	for _, c := range value {
-		if c < ' ' && c != '\t' || c == 0x7f {
-			return false
-		}
-	}
-	return true
+// safe reports whether a value has no control character except tabs (RFC 9110, section 5.5).
+func safe(value string) bool {
+	return !strings.ContainsFunc(value, func(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f })
 }

@@ -2,24 +2,36 @@ package rewrite
 
 import (
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// ParseHost reads the word or name that a document says.
+// Host is the host that the upstream sees: a name or address with optional port, or one of the
+// constants. X-Forwarded-Host always has the client's.
+type Host string
+
+// The hosts that depend on the request.
+const (
+	HostKeep     Host = ""         // the client's
+	HostUpstream Host = "upstream" // the endpoint's address
+)
+
+// ParseHost parses the value in a document.
 func ParseHost(text string) Host {
-	if text == hostKeepWord {
+	if text == "keep" {
 		return HostKeep
 	}
 	return Host(text)
 }
 
-// String is what documents say.
+// String is the inverse of ParseHost.
 func (h Host) String() string {
 	if h == HostKeep {
-		return hostKeepWord
+		return "keep"
 	}
 	return string(h)
 }
@@ -31,13 +43,11 @@ func validateHost(wrong *problems, h Host) {
 	}
 }
 
-// validAuthority takes a DNS name or an IP address (IPv6 in brackets), with or
+// validAuthority reports whether text is a DNS name or an IP address (IPv6 in brackets), with or
 // without a port.
 func validAuthority(text string) bool {
-	host := text
-	if colon := strings.LastIndexByte(text, ':'); colon >= 0 && !strings.Contains(text[colon:], "]") {
-		port := text[colon+1:]
-		host = text[:colon]
+	host, port := exchange.SplitAuthority(text)
+	if host != text {
 		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || strconv.FormatUint(number, 10) != port {
 			return false
 		}
@@ -47,19 +57,7 @@ func validAuthority(text string) bool {
 		addr, err := netip.ParseAddr(inner)
 		return closed && err == nil && addr.Is6() && addr.Zone() == ""
 	}
-	if len(host) == 0 || len(host) > 253 {
-		return false
-	}
-	for label := range strings.SplitSeq(host, ".") {
-		if len(label) == 0 || len(label) > 63 {
-			return false
-		}
-		for i := range len(label) {
-			c := label[i] | 0x20
-			if (c < 'a' || c > 'z') && (label[i] < '0' || label[i] > '9') && label[i] != '-' && label[i] != '_' {
-				return false
-			}
-		}
-	}
-	return true
+	return len(host) <= 253 && dnsName.MatchString(host)
 }
+
+var dnsName = regexp.MustCompile(`^[\w-]{1,63}(\.[\w-]{1,63})*$`)

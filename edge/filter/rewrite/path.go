@@ -8,16 +8,15 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unsafe"
 
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// ErrResult is that captures make no path in normal form, like a dot segment out
-// of two dots or half an escape, or one longer than [MaxResult]. Such dot
-// segments are not resolved: they would lead out of what the rule names.
-var ErrResult = errors.New("the rewritten path is not in normal form, or too long")
+// errResult means that captures have produced a path that is too long or not normalised, such
+// as half an escape or "..". Dot segments are not resolved, as they could leave the rule's prefix.
+var errResult = errors.New("the rewritten path is not in normal form, or too long")
 
 const (
 	prefixRule = "a path of whole segments as routes match it, like /api/v1: beginning with /, no / at its end, " +
@@ -25,7 +24,7 @@ const (
 	onePathRule = "one of strip_prefix, replace_prefix and regex"
 )
 
-func (w *Rewriter) compilePath(wrong *problems, p *Path) {
+func (w *rewriter) compilePath(wrong *problems, p *Path) {
 	set := 0
 	for _, is := range []bool{p.StripPrefix != "", p.ReplacePrefix != nil, p.Regex != nil} {
 		if is {
@@ -70,13 +69,13 @@ func isNormal(path string) bool {
 	return err == nil && normal == path && path != "*"
 }
 
-func (w *Rewriter) compileRegex(wrong *problems, r *Replacement) {
+func (w *rewriter) compileRegex(wrong *problems, r *Replacement) {
 	field := "rewrite.regex.from"
 	if len(r.From) == 0 || len(r.From) > MaxRegexLength {
 		wrong.add(field, federation.Quote(r.From), fmt.Sprintf("an expression of 1 to %d bytes", MaxRegexLength))
 		return
 	}
-	// By itself first, so that "a)|(b" does not pass for balanced.
+	// Parse it alone first: within parentheses, "a)|(b" would be valid.
 	_, err := syntax.Parse(r.From, syntax.Perl)
 	if err == nil {
 		w.regex, err = regexp.Compile(`\A(?:` + r.From + `)\z`)
@@ -98,14 +97,14 @@ func (w *Rewriter) compileRegex(wrong *problems, r *Replacement) {
 		wrong.add(field, federation.Quote(r.To), err.Error())
 		return
 	}
-	if text := w.to.fill("x"); text == "" || text[0] != '/' || !strings.HasPrefix(r.To, "/") || !isNormal(text) {
+	if text := string(w.to.append(nil, func(int) string { return "x" })); !strings.HasPrefix(r.To, "/") || !isNormal(text) {
 		wrong.add(field, federation.Quote(r.To),
 			"a path beginning with /, with no query, no dot segments, no repeated slashes, percent-encoded where needed")
 	}
 }
 
-// capture is the number of a capture by name or number.
-func (w *Rewriter) capture(name string) (int, error) {
+// capture returns the index of a named or numbered group.
+func (w *rewriter) capture(name string) (int, error) {
 	number, err := strconv.Atoi(name)
 	if err != nil || strconv.Itoa(number) != name {
 		number = w.regex.SubexpIndex(name)
@@ -129,16 +128,21 @@ func (w *Rewriter) capture(name string) (int, error) {
 	return 0, fmt.Errorf("the captures %s, and $$ for a dollar sign", words(known))
 }
 
-// RewritesPath reports whether paths may change at all.
-func (w *Rewriter) RewritesPath() bool { return w.strip != "" || w.with != "" || w.regex != nil }
+// Apply returns the rewritten form of a normalised path. ok is false if p is empty or
+// invalid, or if the request would get 400.
+func (p *Path) Apply(path string) (rewritten string, ok bool) {
+	var w rewriter
+	var wrong problems
+	if w.compilePath(&wrong, p); p.Empty() || len(wrong) > 0 {
+		return "", false
+	}
+	rewritten, _, err := w.path(nil, path)
+	return rewritten, err == nil
+}
 
-// Path makes the upstream's path of a request's, which is in normal form; so is
-// the result; slashes that meet where captures are empty become one. The error
-// is [ErrResult], the request's fault.
-//
-// What has to be written is appended to buf; newBuf is buf with it, and the
-// result may be a view of newBuf or of path.
-func (w *Rewriter) Path(buf []byte, path string) (rewritten string, newBuf []byte, err error) {
+// path rewrites a normalised path. Slashes around an empty capture are merged. The result may
+// share memory with path, or be appended to buf.
+func (w *rewriter) path(buf []byte, path string) (rewritten string, newBuf []byte, err error) {
 	if path == "*" {
 		return path, buf, nil
 	}
@@ -154,29 +158,21 @@ func (w *Rewriter) Path(buf []byte, path string) (rewritten string, newBuf []byt
 			return rest, buf, nil
 		}
 		buf = append(append(buf, w.with...), rest...)
-		return view(buf[start:]), buf, nil
+		return exchange.View(buf[start:]), buf, nil
 	}
 	at := w.regex.FindStringSubmatchIndex(path)
 	if at == nil {
 		return path, buf, nil
 	}
-	buf = mergeSlashes(w.to.appendCaptures(buf, path, at), start)
-	rewritten = view(buf[start:])
+	// A group that did not match has -1 for both offsets.
+	buf = w.to.append(buf, func(i int) string { return path[max(at[2*i], 0):max(at[2*i+1], 0)] })
+	merged := slices.CompactFunc(buf[start:], func(a, b byte) bool { return a == '/' && b == '/' })
+	buf = buf[:start+len(merged)]
+	rewritten = exchange.View(buf[start:])
 	if len(rewritten) > MaxResult || !isNormal(rewritten) {
-		return "", buf, ErrResult
+		return "", buf, errResult
 	}
 	return rewritten, buf, nil
-}
-
-// mergeSlashes makes one of repeated slashes in b[start:].
-func mergeSlashes(b []byte, start int) []byte {
-	kept := b[:start]
-	for i := start; i < len(b); i++ {
-		if b[i] != '/' || i == start || b[i-1] != '/' {
-			kept = append(kept, b[i])
-		}
-	}
-	return kept
 }
 
 // FitsPattern reports whether a prefix that is stripped or replaced can begin a
@@ -185,13 +181,10 @@ func (p *Path) FitsPattern(pattern string) bool {
 	return route.CanBeginWith(pattern, slices.DeleteFunc(strings.Split(p.Prefix(), "/"), func(s string) bool { return s == "" }))
 }
 
-// Prefix is what is stripped or replaced, empty for none and for "/".
+// Prefix returns the prefix that is stripped or replaced. It is empty for none and for "/".
 func (p *Path) Prefix() string {
 	if p.ReplacePrefix != nil {
 		return strings.TrimSuffix(p.ReplacePrefix.From, "/")
 	}
 	return p.StripPrefix
 }
-
-// view is a string over b, good as long as b is not written.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

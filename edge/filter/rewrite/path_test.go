@@ -53,8 +53,8 @@ func TestPath(t *testing.T) {
 		{half, "/a%2-Fb", "/f/a%2Fb"},
 	} {
 		w := compile(t, Rule{Path: test.rule})
-		got, _, err := w.Path(nil, test.path)
-		if got != test.want || (err != nil) != (test.want == "") || err != nil && !errors.Is(err, ErrResult) {
+		got, _, err := w.path(nil, test.path)
+		if got != test.want || (err != nil) != (test.want == "") || err != nil && !errors.Is(err, errResult) {
 			t.Errorf("%q by %+v: %q, %v, want %q", test.path, test.rule, got, err, test.want)
 		}
 	}
@@ -62,7 +62,7 @@ func TestPath(t *testing.T) {
 
 func TestHalfAnEscapeIsRefused(t *testing.T) {
 	w := compile(t, Rule{Path: Path{Regex: &Replacement{`/(.*)41`, "/$1"}}})
-	if got, _, err := w.Path(nil, "/a%41"); !errors.Is(err, ErrResult) {
+	if got, _, err := w.path(nil, "/a%41"); !errors.Is(err, errResult) {
 		t.Errorf("%q, %v", got, err)
 	}
 }
@@ -70,7 +70,7 @@ func TestHalfAnEscapeIsRefused(t *testing.T) {
 func TestLongResultIsRefused(t *testing.T) {
 	w := compile(t, Rule{Path: Path{Regex: &Replacement{`/(.*)`, "/" + strings.Repeat("$1", MaxReferences)}}})
 	for length, fits := range map[int]bool{MaxResult/MaxReferences - 1: true, MaxResult/MaxReferences + 1: false} {
-		if _, _, err := w.Path(nil, "/"+strings.Repeat("a", length)); (err == nil) != fits || err != nil && !errors.Is(err, ErrResult) {
+		if _, _, err := w.path(nil, "/"+strings.Repeat("a", length)); (err == nil) != fits || err != nil && !errors.Is(err, errResult) {
 			t.Errorf("%d bytes: %v", length, err)
 		}
 	}
@@ -79,8 +79,8 @@ func TestLongResultIsRefused(t *testing.T) {
 func TestPathKeepsWhatIsInTheBuffer(t *testing.T) {
 	w := compile(t, Rule{Path: Path{ReplacePrefix: &Replacement{"/a", "/b"}}})
 	buf := append(make([]byte, 0, 100), "kept"...)
-	got, buf, _ := w.Path(buf, "/a/1")
-	other, buf, _ := w.Path(buf, "/a/2")
+	got, buf, _ := w.path(buf, "/a/1")
+	other, buf, _ := w.path(buf, "/a/2")
 	if string(buf) != "kept/b/1/b/2" || got != "/b/1" || other != "/b/2" {
 		t.Errorf("%q, %q, %q", buf, got, other)
 	}
@@ -97,7 +97,7 @@ func TestPathAllocatesNothing(t *testing.T) {
 		"regex":   {Path{Regex: &Replacement{"/users/([0-9]+)", "/u/$1"}}, 1}, // package regexp's
 	} {
 		w := compile(t, Rule{Path: most.rule})
-		if n := testing.AllocsPerRun(100, func() { _, _, _ = w.Path(buf, "/users/17") }); n > most.allocs {
+		if n := testing.AllocsPerRun(100, func() { _, _, _ = w.path(buf, "/users/17") }); n > most.allocs {
 			t.Errorf("%s: %v allocations", name, n)
 		}
 	}
@@ -165,11 +165,10 @@ func FuzzPath(f *testing.F) {
 		for kind, rule := range map[string]Path{
 			"strip": {StripPrefix: from}, "replace": {ReplacePrefix: &Replacement{from, to}}, "regex": {Regex: &Replacement{from, to}},
 		} {
-			w, err := (&Rule{Path: rule}).Compile()
-			if err != nil || w == nil {
+			if rule.Empty() || (Rule{Path: rule}).Validate() != nil {
 				continue
 			}
-			got, _, err := w.Path(nil, path)
+			got, _, err := compile(t, Rule{Path: rule}).path(nil, path)
 			if err != nil {
 				if kind != "regex" {
 					t.Fatalf("%s refuses %q: %v", kind, path, err)

@@ -1,136 +1,94 @@
-// Package rewrite says what of a request and its response is changed on the
-// way: the path and host that the upstream sees, and header fields of both
-// directions. It is pure: a [Rule] is what a document says, a [Rewriter] what
-// requests are put through.
+// Package rewrite changes the path and host that an upstream sees, and the header fields of
+// requests and responses.
 package rewrite
 
 import (
-	"regexp"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Bounds of what a rule may say, so that what one request costs stays bounded.
+// Limits of a rule. They bound the cost of a request.
 const (
-	MaxPathLength  = 2048 // bytes of a prefix, and of what replaces a path
-	MaxRegexLength = 512  // bytes of an expression
-	MaxReferences  = 16   // captures or variables in one text
-	MaxHeaders     = 64   // fields that are set, added and removed, each
-	MaxNameLength  = 128  // bytes of a field's name
-	MaxValueLength = 1024 // bytes of a field's value, before variables are put in
-	// MaxResult bounds a path made of captures, in bytes: a path is mostly far
-	// shorter than the codecs allow, but captures can be written repeatedly.
-	MaxResult = 64 << 10
+	MaxPathLength  = 2048     // bytes of a prefix or replacement
+	MaxRegexLength = 512      // bytes of an expression
+	MaxReferences  = 16       // captures or variables in one text
+	MaxHeaders     = 64       // fields in each of Set, Add and Remove
+	MaxNameLength  = 128      // bytes of a field's name
+	MaxValueLength = 1024     // bytes of a field's value, before variables are replaced
+	MaxResult      = 64 << 10 // bytes of a path built from captures, which may be repeated
 )
 
-// Rule is what a route does to its requests and responses. The zero value does
-// nothing.
+// Rule is the rewrites of a route. The zero value changes nothing.
 type Rule struct {
 	Path     Path
 	Host     Host
-	Request  Headers // after the edge's own forwarding fields are set
-	Response Headers // of every answer on the route, the edge's own included
+	Request  Headers // applied after the forwarding headers are set
+	Response Headers // also applied to local replies
 }
 
-// Path is how the upstream's path is made of the request's. At most one is
-// set. It meets the path in the normal form that routes match
-// (route.NormalisePath), its result is in normal form again or the request is
-// refused with 400, and the query goes on as it came. A path that a rule does
-// not apply to goes on unchanged, and so does the "*" of OPTIONS.
+var _ filter.Config = Rule{}
+
+// Path rewrites the normalised path (see route.NormalisePath). At most one field is set. If
+// the result is not normalised, the request gets 400. The query, paths that do not match,
+// and the "*" of OPTIONS stay unchanged.
 type Path struct {
-	// StripPrefix is taken off, between segments only: "/api" makes "/users" of
-	// "/api/users" and "/" of "/api", and leaves "/apis" alone.
+	// StripPrefix removes whole segments: "/api" turns "/api/users" into "/users" and "/api"
+	// into "/", and leaves "/apis" alone.
 	StripPrefix string
-	// ReplacePrefix puts the prefix To in place of the prefix From, between
-	// segments only. "/" as From puts To before every path.
+	// ReplacePrefix replaces whole segments. If From is "/", To is put before every path.
 	ReplacePrefix *Replacement
-	// Regex makes a path that the RE2 expression From matches whole into To,
-	// where $1 to $9, ${12} and ${name} are captures and $$ is a dollar sign.
-	// Package regexp allocates the captures of a match: a few words a request.
+	// Regex replaces a path that the RE2 expression From matches completely. In To, $1 to $9,
+	// ${12} and ${name} are captures, and $$ is a dollar sign. A match allocates once.
 	Regex *Replacement
 }
 
-// Replacement is what is replaced by what.
+// Replacement replaces From with To.
 type Replacement struct{ From, To string }
 
-// Host is what the upstream sees in Host (":authority"): [HostKeep],
-// [HostUpstream], or else a fixed name or address with optional port. In
-// X-Forwarded-Host it always sees the client's.
-type Host string
-
-// The hosts that are no fixed ones.
-const (
-	HostKeep     Host = "" // the client's
-	HostUpstream Host = "upstream"
-	// hostKeepWord is how documents may write HostKeep.
-	hostKeepWord = "keep"
-)
-
-// Headers are changes of header fields. A name stands once in all of them, in
-// any letter case.
+// Headers are changes to header fields. Each name may occur once, in any letter case. In
+// requests, Set and Remove also remove lookalikes such as "x_user_id".
 type Headers struct {
-	// Set replaces what fields of that name there are. A value that comes out
-	// empty, as ${release} does without one, only removes them.
-	Set []Header
-	// Add leaves those that are there. An empty value adds nothing.
-	Add []Header
-	// Remove takes them off. In requests it also takes off those that may pass
-	// for them ("x_user_id"), and so does Set.
+	// Set replaces the fields of a name. If the value is empty, as ${release} is for the
+	// baseline, it only removes them.
+	Set    []Header
+	Add    []Header // an empty value adds nothing
 	Remove []string
 }
 
-// Header is a field. Value may hold variables, ${name}; $$ is a dollar sign.
+// Header is a field. Value may contain variables as ${name}; $$ is a dollar sign.
 type Header struct{ Name, Value string }
 
 // Empty reports whether there are no changes.
 func (h *Headers) Empty() bool { return len(h.Set)+len(h.Add)+len(h.Remove) == 0 }
 
-// Empty reports whether paths stay as they are.
-func (p *Path) Empty() bool { return p.StripPrefix == "" && p.ReplacePrefix == nil && p.Regex == nil }
+// Empty reports whether paths stay unchanged.
+func (p *Path) Empty() bool { return *p == Path{} }
 
-// Empty reports whether the rule does nothing.
-func (r *Rule) Empty() bool {
+// Empty reports whether the rule changes nothing.
+func (r Rule) Empty() bool {
 	return r.Path.Empty() && r.Host == HostKeep && r.Request.Empty() && r.Response.Empty()
 }
 
-// Rewriter is a rule made ready for requests: immutable, safe for concurrent
-// use.
-type Rewriter struct {
-	// Host is the rule's.
-	Host Host
-	// Request and Response are in the order in which they are to be made:
-	// removals first.
-	Request, Response []Change
-
-	strip, with string // a prefix and what replaces it
-	regex       *regexp.Regexp
-	to          Template // captures; with regex
-}
-
-// Compile makes the rule ready, nil when it does nothing. The error is a
-// [federation.FieldErrors] with everything that is wrong; fields are named as
-// documents spell them: "rewrite.strip_prefix",
-// "request_headers.set.X-Team".
-func (r *Rule) Compile() (*Rewriter, error) {
+// Compile implements [filter.Config]. The error is a [federation.FieldErrors] with all
+// problems, under the keys that documents use, such as "request_headers.set.X-Team".
+func (r Rule) Compile(route filter.Route, _ []filter.Filter) (filter.Filter, error) {
 	var wrong problems
-	w := &Rewriter{Host: r.Host}
+	w := &rewriter{route: route, host: r.Host}
 	w.compilePath(&wrong, &r.Path)
 	validateHost(&wrong, r.Host)
-	w.Request = compileHeaders(&wrong, &r.Request, false)
-	w.Response = compileHeaders(&wrong, &r.Response, true)
-	switch {
-	case len(wrong) > 0:
+	w.request = compileHeaders(&wrong, "request_headers", &r.Request, requestVariables)
+	w.response = compileHeaders(&wrong, "response_headers", &r.Response, variables)
+	if len(wrong) > 0 {
 		return nil, federation.FieldErrors(wrong)
-	case r.Empty():
-		return nil, nil //nolint:nilnil // nothing to do is no error
 	}
 	return w, nil
 }
 
-// Validate returns nil or the error of Compile.
-func (r *Rule) Validate() error {
-	_, err := r.Compile()
+// Validate returns the error of Compile.
+func (r Rule) Validate() error {
+	_, err := r.Compile(filter.Route{}, nil)
 	return err
 }
 
@@ -141,7 +99,7 @@ func (p *problems) add(field, found, allowed string) {
 	*p = append(*p, federation.FieldError{Field: field, Found: found, Allowed: allowed})
 }
 
-// join is a field's path as documents spell it.
+// join returns the path of a key below field.
 func join(field, name string) string {
 	if !federation.ValidName(name) {
 		name = federation.Quote(name)

@@ -5,21 +5,22 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/federation"
 )
 
-func compile(t testing.TB, r Rule) *Rewriter {
+func compile(t testing.TB, r Rule) *rewriter {
 	t.Helper()
-	w, err := r.Compile()
+	w, err := r.Compile(filter.Route{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return w
+	return w.(*rewriter)
 }
 
 func TestNothingToDoIsNothing(t *testing.T) {
-	if w, err := (&Rule{}).Compile(); w != nil || err != nil {
-		t.Errorf("%v, %v", w, err)
+	if err := (Rule{}).Validate(); !(Rule{}).Empty() || err != nil {
+		t.Errorf("not empty, or %v", err)
 	}
 }
 
@@ -96,13 +97,13 @@ func TestValidate(t *testing.T) {
 		"the host":                {set("Host", "a"), "request_headers.set.Host", "frames a message"},
 		"connection":              {Rule{Request: Headers{Remove: []string{"X-A", "Connection"}}}, "request_headers.remove[1]", "belongs to one connection"},
 		"te of an answer":         {answer("TE", "a"), "response_headers.add.TE", "belongs to one connection"},
-		"whom it comes from":      {set("X-Forwarded-For", "10.0.0.1"), "request_headers.set.X-Forwarded-For", "answers for"},
-		"and its lookalike":       {set("x.forwarded_for", "10.0.0.1"), "request_headers.set.x.forwarded_for", "answers for"},
-		"the real IP":             {Rule{Request: Headers{Remove: []string{"x-real-ip"}}}, "request_headers.remove[0]", "answers for"},
-		"Forwarded":               {Rule{Request: Headers{Add: []Header{{"Forwarded", "for=a"}}}}, "request_headers.add.Forwarded", "answers for"},
-		"the request's id":        {set("X-Request-Id", "a"), "request_headers.set.X-Request-Id", "answers for"},
-		"the release tag":         {set("X-Release-Tag", "v2"), "request_headers.set.X-Release-Tag", "answers for"},
-		"the decision":            {answer("x-gray-decision", "a"), "response_headers.add.x-gray-decision", "answers for"},
+		"whom it comes from":      {set("X-Forwarded-For", "10.0.0.1"), "request_headers.set.X-Forwarded-For", "itself sets"},
+		"and its lookalike":       {set("x.forwarded_for", "10.0.0.1"), "request_headers.set.x.forwarded_for", "itself sets"},
+		"the real IP":             {Rule{Request: Headers{Remove: []string{"x-real-ip"}}}, "request_headers.remove[0]", "itself sets"},
+		"Forwarded":               {Rule{Request: Headers{Add: []Header{{"Forwarded", "for=a"}}}}, "request_headers.add.Forwarded", "itself sets"},
+		"the request's id":        {set("X-Request-Id", "a"), "request_headers.set.X-Request-Id", "itself sets"},
+		"the release tag":         {set("X-Release-Tag", "v2"), "request_headers.set.X-Release-Tag", "itself sets"},
+		"the decision":            {answer("x-gray-decision", "a"), "response_headers.add.x-gray-decision", "itself sets"},
 		"a name twice": {Rule{Request: Headers{Set: []Header{{"X-A", "a"}}, Remove: []string{"x-a"}}},
 			"request_headers.set.X-A", "each name once"},
 		"many names": {Rule{Request: many}, "request_headers.remove", "at most 64"},
@@ -130,7 +131,7 @@ func TestValidate(t *testing.T) {
 		"address":            {Host: "192.0.2.1"},
 		"address 6":          {Host: "[2001:db8::1]:443"},
 		"a named keep":       {Host: "upstream:80"},
-		"all variables":      answer("X-A", "${"+strings.Join(variablesOf(true), "} ${")+"}"),
+		"all variables":      answer("X-A", "${"+strings.Join(variableNames(), "} ${")+"}"),
 		"dollars":            set("X-A", "$$1 $$"),
 		"odd but legal name": set("x!#$%&'*+-.^_`|~", "a"),
 		"like none":          set("X-Forwarded-Fox", "a"),

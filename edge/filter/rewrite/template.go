@@ -1,192 +1,117 @@
 package rewrite
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/federation"
 )
 
-// Variable is something of a request or its answer that a field's value can
-// hold.
-type Variable uint8
-
-// The variables. Paths and hosts are the request's, before a rewrite.
-const (
-	VariableUnknown      Variable = iota
-	VariableRequestID             // request_id: X-Request-ID as the upstream gets it
-	VariableClientIP              // client_ip: whom the request is attributed to; "unknown" when nobody knows
-	VariableMethod                // method: "GET"
-	VariableScheme                // scheme: "http" or "https", as the client used it at this edge
-	VariableHost                  // host: the host that was asked for, without port
-	VariablePath                  // path: in normal form, without query
-	VariableRoute                 // route: its id
-	VariableService               // service: that of the route
-	VariableRelease               // release: the one that the request is decided on; empty without one
-	VariableZone                  // zone: this edge's
-	VariableEdge                  // edge: this edge's id
-	VariableInstance              // instance: that answered; responses only, empty when none did
-	VariableInstanceZone          // instance_zone: its zone; responses only
-	variableCount
-)
-
-var variableNames = [variableCount]string{
-	VariableRequestID:    "request_id",
-	VariableClientIP:     "client_ip",
-	VariableMethod:       "method",
-	VariableScheme:       "scheme",
-	VariableHost:         "host",
-	VariablePath:         "path",
-	VariableRoute:        "route",
-	VariableService:      "service",
-	VariableRelease:      "release",
-	VariableZone:         "zone",
-	VariableEdge:         "edge",
-	VariableInstance:     "instance",
-	VariableInstanceZone: "instance_zone",
+// variable is a ${name} in a header value.
+type variable struct {
+	name  string
+	value func(*filter.Request, *filter.Route) string
 }
 
-// String is the name that documents use.
-func (v Variable) String() string {
-	if v >= variableCount {
-		return ""
-	}
-	return variableNames[v]
+// requestVariables are known before the first attempt. Host and path are those before a rewrite.
+var requestVariables = []variable{
+	{"request_id", func(r *filter.Request, _ *filter.Route) string { return r.ID }},
+	{"client_ip", func(r *filter.Request, _ *filter.Route) string { return r.Client }},
+	{"method", func(r *filter.Request, _ *filter.Route) string { return r.Request.Method }},
+	{"scheme", func(r *filter.Request, _ *filter.Route) string { return r.Request.Scheme }},
+	{"host", func(r *filter.Request, _ *filter.Route) string {
+		host, _ := exchange.SplitAuthority(r.Authority)
+		return host
+	}},
+	{"path", func(r *filter.Request, _ *filter.Route) string { return r.Path }},
+	{"route", func(_ *filter.Request, route *filter.Route) string { return route.ID }},
+	{"service", func(_ *filter.Request, route *filter.Route) string { return route.Service }},
+	{"release", func(r *filter.Request, _ *filter.Route) string { return r.Release }},
+	{"zone", func(_ *filter.Request, route *filter.Route) string { return route.Zone }},
+	{"edge", func(_ *filter.Request, route *filter.Route) string { return route.Edge }},
 }
 
-// variablesOf are those that a direction knows.
-func variablesOf(response bool) []string {
-	if response {
-		return variableNames[VariableUnknown+1:]
-	}
-	return variableNames[VariableUnknown+1 : VariableInstance]
+// variables are known for a response.
+var variables = slices.Concat(requestVariables, []variable{
+	{"instance", func(r *filter.Request, _ *filter.Route) string { return cmp.Or(r.Instance, &noInstance).ID }},
+	{"instance_zone", func(r *filter.Request, _ *filter.Route) string { return cmp.Or(r.Instance, &noInstance).Zone }},
+})
+
+var noInstance federation.Instance
+
+// template is a text with references to variables or captures.
+type template struct {
+	pieces []piece
+	tail   string // the text after the last reference
 }
 
-// Values gives a request's variables.
-type Values interface {
-	Value(Variable) string
-}
-
-// Template is a text with variables or captures in it.
-type Template struct{ pieces []piece }
-
-// piece is literal text and what follows it.
+// piece is literal text, followed by the variable or capture with that index.
 type piece struct {
-	text string
-	ref  int // a Variable, or the number of a capture; -1: nothing follows
+	text  string
+	index int
 }
 
-// Constant is the text of a template that refers to nothing, and whether it is
-// one.
-func (t *Template) Constant() (string, bool) {
-	switch {
-	case len(t.pieces) == 0:
-		return "", true
-	case len(t.pieces) == 1 && t.pieces[0].ref < 0:
-		return t.pieces[0].text, true
-	}
-	return "", false
-}
+// constant returns the text of a template without references.
+func (t template) constant() (text string, ok bool) { return t.tail, len(t.pieces) == 0 }
 
-// Append appends the text with the values put in.
-func (t *Template) Append(dst []byte, values Values) []byte {
-	for i := range t.pieces {
-		p := &t.pieces[i]
-		dst = append(dst, p.text...)
-		if p.ref >= 0 {
-			dst = append(dst, values.Value(Variable(p.ref))...)
-		}
-	}
-	return dst
-}
-
-// appendCaptures appends the text with captures of path put in, where at are
-// the captures' places as package regexp gives them.
-func (t *Template) appendCaptures(dst []byte, path string, at []int) []byte {
-	for i := range t.pieces {
-		p := &t.pieces[i]
-		dst = append(dst, p.text...)
-		if p.ref >= 0 && at[2*p.ref] >= 0 {
-			dst = append(dst, path[at[2*p.ref]:at[2*p.ref+1]]...)
-		}
-	}
-	return dst
-}
-
-// fill is the text with the same in every place, for judging it beforehand.
-func (t *Template) fill(with string) string {
-	var text strings.Builder
+// append appends the text, with each reference replaced by its value.
+func (t template) append(dst []byte, value func(index int) string) []byte {
 	for _, p := range t.pieces {
-		text.WriteString(p.text)
-		if p.ref >= 0 {
-			text.WriteString(with)
-		}
+		dst = append(append(dst, p.text...), value(p.index)...)
 	}
-	return text.String()
+	return append(dst, t.tail...)
 }
 
-var errDollar = errors.New("${name}, or $$ for a dollar sign")
+// reference matches what follows the dollar sign in $1 or ${name}.
+var reference = regexp.MustCompile(`^(?:([1-9])|\{([^}]+)\})`)
 
-// parseTemplate reads a text; lookup gives the number behind a name. The error
-// says what is allowed.
-func parseTemplate(text string, lookup func(name string) (int, error)) (Template, error) {
-	var t Template
-	var literal strings.Builder
-	refs := 0
-	for text != "" {
-		dollar := strings.IndexByte(text, '$')
-		if dollar < 0 {
-			dollar = len(text)
+// parseTemplate parses a text. lookup returns the index for a name. An error describes what
+// is allowed.
+func parseTemplate(text string, lookup func(name string) (int, error)) (t template, err error) {
+	for {
+		literal, rest, found := strings.Cut(text, "$")
+		if t.tail += literal; !found {
+			return t, nil
 		}
-		literal.WriteString(text[:dollar])
-		if text = text[dollar:]; text == "" {
-			break
-		}
-		if strings.HasPrefix(text, "$$") {
-			literal.WriteByte('$')
-			text = text[2:]
+		if strings.HasPrefix(rest, "$") {
+			t.tail, text = t.tail+"$", rest[1:]
 			continue
 		}
-		name, rest, err := reference(text)
+		match := reference.FindStringSubmatch(rest)
+		if match == nil {
+			return t, errors.New("${name}, or $$ for a dollar sign")
+		}
+		index, err := lookup(match[1] + match[2])
 		if err != nil {
-			return Template{}, err
+			return t, err
 		}
-		ref, err := lookup(name)
-		if err != nil {
-			return Template{}, err
+		if len(t.pieces) == MaxReferences {
+			return t, fmt.Errorf("at most %d of ${name}", MaxReferences)
 		}
-		if refs++; refs > MaxReferences {
-			return Template{}, fmt.Errorf("at most %d of ${name}", MaxReferences)
-		}
-		t.pieces = append(t.pieces, piece{literal.String(), ref})
-		literal.Reset()
-		text = rest
+		t.pieces, t.tail, text = append(t.pieces, piece{t.tail, index}), "", rest[len(match[0]):]
 	}
-	if literal.Len() > 0 {
-		t.pieces = append(t.pieces, piece{literal.String(), -1})
-	}
-	return t, nil
 }
 
-// reference reads ${name} or $1 from the start of text.
-func reference(text string) (name, rest string, err error) {
-	if len(text) > 1 && '1' <= text[1] && text[1] <= '9' {
-		return text[1:2], text[2:], nil
+// parseValue parses a header value that may use the known variables.
+func parseValue(text string, known []variable) (template, error) {
+	unprintable := func(c rune) bool { return c < ' ' || c > '~' }
+	if text == "" || len(text) > MaxValueLength || strings.ContainsFunc(text, unprintable) || strings.TrimSpace(text) != text {
+		return template{}, fmt.Errorf("1 to %d bytes of printable ASCII, no space at either end", MaxValueLength)
 	}
-	end := strings.IndexByte(text, '}')
-	if len(text) < 2 || text[1] != '{' || end < 3 {
-		return "", "", errDollar
-	}
-	return text[2:end], text[end+1:], nil
-}
-
-// parseValue reads a field's value.
-func parseValue(text string, response bool) (Template, error) {
-	known := variablesOf(response)
 	return parseTemplate(text, func(name string) (int, error) {
-		if i := slices.Index(known, name); i >= 0 {
-			return i + 1, nil
+		var names []string
+		for i, v := range known {
+			if v.name == name {
+				return i, nil
+			}
+			names = append(names, v.name)
 		}
-		return 0, fmt.Errorf("the variables %s, and $$ for a dollar sign", words(known))
+		return 0, fmt.Errorf("the variables %s, and $$ for a dollar sign", words(names))
 	})
 }

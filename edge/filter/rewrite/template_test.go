@@ -8,39 +8,38 @@ import (
 )
 
 // named gives every variable its own name.
-type named struct{}
+func named(i int) string { return variables[i].name }
 
-func (named) Value(v Variable) string { return v.String() }
+func variableNames() (names []string) {
+	for _, v := range variables {
+		names = append(names, v.name)
+	}
+	return names
+}
 
 func TestVariablesAreNamed(t *testing.T) {
-	for v := VariableUnknown + 1; v < variableCount; v++ {
-		if v.String() == "" {
-			t.Errorf("variable %d has no name", v)
-		}
-		parsed, err := parseValue("<${"+v.String()+"}>", true)
+	for _, v := range variableNames() {
+		parsed, err := parseValue("<${"+v+"}>", variables)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := string(parsed.Append(nil, named{})); got != "<"+v.String()+">" {
+		if got := string(parsed.append(nil, named)); got != "<"+v+">" {
 			t.Errorf("%s: %q", v, got)
 		}
-		_, err = parseValue("${"+v.String()+"}", false)
-		if ofAnswer := v == VariableInstance || v == VariableInstanceZone; (err != nil) != ofAnswer {
+		_, err = parseValue("${"+v+"}", requestVariables)
+		if ofAnswer := v == "instance" || v == "instance_zone"; (err != nil) != ofAnswer {
 			t.Errorf("%s in a request: %v", v, err)
 		}
-	}
-	if (VariableUnknown.String() + variableCount.String()) != "" {
-		t.Error("what is unknown has a name")
 	}
 }
 
 func TestConstant(t *testing.T) {
 	for text, want := range map[string]bool{"plain": true, "5 $$": true, "${zone}": false, "a ${zone}": false} {
-		parsed, err := parseValue(text, false)
+		parsed, err := parseValue(text, requestVariables)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, constant := parsed.Constant()
+		got, constant := parsed.constant()
 		if constant != want || constant && got != strings.ReplaceAll(text, "$$", "$") {
 			t.Errorf("%q: %q, %v", text, got, constant)
 		}
@@ -54,21 +53,21 @@ func FuzzValue(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		parsed, err := parseValue(text, true)
-		if err != nil || !validText(text) {
+		parsed, err := parseValue(text, variables)
+		if err != nil {
 			return
 		}
-		got := parsed.Append(nil, named{})
+		got := parsed.append(nil, named)
 		want := os.Expand(strings.ReplaceAll(text, "$$", "${$}"), func(name string) string {
 			if name == "$" {
 				return "$"
 			}
-			if !slices.Contains(variablesOf(true), name) {
+			if !slices.Contains(variableNames(), name) {
 				t.Fatalf("%q is accepted with %q", text, name)
 			}
 			return name
 		})
-		if string(got) != want || !Safe(got) {
+		if string(got) != want || !safe(string(got)) {
 			t.Fatalf("%q: %q, want %q", text, got, want)
 		}
 	})
@@ -76,7 +75,7 @@ func FuzzValue(f *testing.F) {
 
 func TestSafe(t *testing.T) {
 	for text, want := range map[string]bool{"": true, "a b\tc": true, "\xff": true, "a\r": false, "a\n": false, "\x00": false, "\x7f": false} {
-		if Safe([]byte(text)) != want {
+		if safe(text) != want {
 			t.Errorf("%q: %v", text, !want)
 		}
 	}

@@ -1,0 +1,64 @@
+package policy
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/grayfed/grayfed/edge/exchange"
+)
+
+// HashKey names the part of a request that is hashed. Exactly one field is set.
+type HashKey struct {
+	Header   string `json:"header,omitempty"`
+	Cookie   string `json:"cookie,omitempty"`
+	Query    string `json:"query,omitempty"`
+	ClientIP bool   `json:"client_ip,omitempty"`
+}
+
+// Value returns the key's first value in a request, or "" if there is none.
+func (k *HashKey) Value(r *exchange.Request, clientIP string) string {
+	switch {
+	case k.Header != "":
+		value, _ := r.Header.GetName(k.Header)
+		return value
+	case k.Cookie != "":
+		return cookie(&r.Header, k.Cookie)
+	case k.Query != "":
+		return parameter(r.Query, k.Query)
+	}
+	return clientIP
+}
+
+func validateKeys(keys []HashKey) error {
+	if slices.Contains(keys, HashKey{}) {
+		return errors.New("a hash key is empty")
+	}
+	return nil
+}
+
+// cookie returns the value of the first cookie of that name (RFC 6265, section
+// 4.2.1; HTTP/2 may split the field, RFC 9113, section 8.2.3).
+func cookie(header *exchange.Fields, name string) string {
+	for _, field := range header.All() {
+		if field.ID != exchange.FieldCookie {
+			continue
+		}
+		for pair := range strings.SplitSeq(field.Value, ";") {
+			if found, value, ok := strings.Cut(pair, "="); ok && strings.Trim(found, " \t") == name {
+				return strings.TrimRight(value, " \t")
+			}
+		}
+	}
+	return ""
+}
+
+// parameter returns the value of the first parameter of that name, not decoded.
+func parameter(query, name string) string {
+	for pair := range strings.SplitSeq(query, "&") {
+		if found, value, ok := strings.Cut(pair, "="); ok && found == name {
+			return value
+		}
+	}
+	return ""
+}

@@ -1,0 +1,110 @@
+package forward
+
+import (
+	"time"
+
+	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/grpcwire"
+)
+
+// draining holds the endpoints and routes whose tunnels and streams end after the drain
+// timeout, each with the time at which its drain began.
+type draining struct {
+	endpoints map[*endpoint]time.Time // draining or removed
+	routes    map[routeKey]time.Time  // removed from the configuration
+}
+
+type routeKey struct{ route, service string }
+
+// retiredRouteMemory is how long after the drain timeout a removed route is remembered. A
+// request that matched it earlier may still turn into a stream.
+const retiredRouteMemory = 10 * time.Minute
+
+func newDraining() draining {
+	return draining{endpoints: make(map[*endpoint]time.Time), routes: make(map[routeKey]time.Time)}
+}
+
+// isStream reports whether a response is a gRPC or event stream. A response that may be
+// retried is none, nor is one that has no body by its method or status.
+func isStream(method string, resp *exchange.Response) bool {
+	if resp.ContentLength >= 0 || resp.Body == nil || isGatewayError(resp.Status) || exchange.Bodyless(method, resp.Status) {
+		return false
+	}
+	contentType, _ := resp.Header.Get(exchange.FieldContentType)
+	return grpcwire.IsGRPC(contentType) || exchange.HasMediaType(contentType, "text/event-stream", "; ")
+}
+
+// SetDrainTimeout replaces Options.DrainTimeout.
+func (f *Forwarder) SetDrainTimeout(timeout time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.opts.DrainTimeout = timeout
+}
+
+// setDraining starts or ends an endpoint's drain. The caller holds mu.
+func (f *Forwarder) setDraining(e *endpoint, draining bool) {
+	if !draining {
+		delete(f.draining.endpoints, e)
+	} else if _, started := f.draining.endpoints[e]; !started {
+		f.draining.endpoints[e] = f.opts.Now()
+	}
+}
+
+// retireRoutes starts the drain of the old routes that next lacks. The caller holds mu.
+func (f *Forwarder) retireRoutes(old, next []*Route) {
+	now := f.opts.Now()
+	for _, r := range old {
+		f.draining.routes[routeKey{r.ID, r.Service}] = now
+	}
+	for _, r := range next {
+		delete(f.draining.routes, routeKey{r.ID, r.Service})
+	}
+}
+
+// expiredDrains returns the drains that have reached the timeout, and forgets finished ones.
+// The caller holds mu.
+func (f *Forwarder) expiredDrains(now time.Time) draining {
+	timeout, expired := f.opts.DrainTimeout, newDraining()
+	f.upstreamsMu.Lock()
+	defer f.upstreamsMu.Unlock()
+	for e, since := range f.draining.endpoints {
+		switch idle := e.inFlight.Load() == 0; {
+		case idle && e.removed:
+			delete(f.draining.endpoints, e)
+		case !idle && passed(deadline(since, timeout), now):
+			expired.endpoints[e] = since
+		}
+	}
+	for key, since := range f.draining.routes {
+		if passed(deadline(since, timeout), now) {
+			expired.routes[key] = since
+		}
+		if now.Sub(since) >= timeout+retiredRouteMemory {
+			delete(f.draining.routes, key)
+		}
+	}
+	return expired
+}
+
+// endStreams cancels the tunnels and streams of expired drains. Other requests have their
+// own timeouts.
+func (f *Forwarder) endStreams(expired draining) {
+	if len(expired.endpoints)+len(expired.routes) == 0 {
+		return
+	}
+	ended := 0
+	for _, r := range f.active.list() {
+		isExpired := func(e *endpoint) bool {
+			_, byEndpoint := expired.endpoints[e]
+			_, byRoute := expired.routes[routeKey{r.Route.ID, r.Route.Service}]
+			return byEndpoint || byRoute
+		}
+		if r.cancelIf(&r.streamEndpoint, exchange.ErrDrained, isExpired) {
+			ended++
+		}
+	}
+	if ended > 0 {
+		f.metrics.drainTimeouts.Add(float64(ended))
+		f.opts.Log.Info("drain timeout of endpoints or routes reached, closing their tunnels and streams", "closed", ended)
+	}
+}

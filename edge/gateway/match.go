@@ -1,0 +1,61 @@
+package gateway
+
+import (
+	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/route"
+)
+
+// matchRoute normalises the path and finds the route. The upstream gets the same path that
+// was matched. The query is unchanged, except that non-ASCII bytes are escaped.
+func (r *activeRequest) matchRoute() *filter.LocalReply {
+	request, in, table := &r.x.Request, &r.match, r.routing.table
+	path, buf, err := route.NormalisePath(r.pathBuf, request.Path)
+	if r.pathBuf = buf; err != nil {
+		return replyPath
+	}
+	r.Path, request.Path, request.Query = path, path, exchange.EscapeNonASCII(request.Query)
+	in.Host, _ = exchange.SplitAuthority(request.Authority)
+	in.Path, in.Query = path, request.Query
+	// A preflight belongs to the route of the request that it announces.
+	if in.Method = r.PreflightMethod(); in.Method != "" {
+		if index, _, result := table.Match(in); result == route.Matched && r.routing.routes[index].filters.AnswersPreflights() {
+			r.setRoute(index)
+			return nil
+		}
+	}
+	in.Method = request.Method
+	switch index, allow, result := table.Match(in); result {
+	case route.Matched:
+		r.setRoute(index)
+		return nil
+	case route.MethodNotAllowed:
+		r.ReplyHeader.Add("Allow", table.Allow(allow))
+		return replyMethod
+	default:
+		return replyNoRoute
+	}
+}
+
+func (r *activeRequest) setRoute(index int) {
+	r.route = &r.routing.routes[index]
+	r.forward.Route = &r.route.forward
+}
+
+// acceptTag checks the request's release tags. A tag that the route does not accept is
+// removed. Any other is forwarded, so that the lane continues behind a service that the
+// release does not cover.
+func (r *activeRequest) acceptTag() *filter.LocalReply {
+	if r.tags == 0 {
+		return nil
+	}
+	if r.tags > 1 || !route.ValidTag(r.Tag.Value) {
+		r.Tag.Value = ""
+		return replyTag
+	}
+	r.Tag.Accepted = r.route.tags == route.TagsAny || r.route.tags == route.TagsTrusted && r.Trusted
+	if !r.Tag.Accepted {
+		r.x.Request.Header.Del(exchange.FieldXReleaseTag)
+	}
+	return nil
+}
