@@ -31,7 +31,7 @@ type kind byte
 
 const (
 	kindMeta kind = iota + 1
-	kindBeat
+	kindStatus
 	kindDelta
 	kindSet
 	kindState
@@ -39,7 +39,7 @@ const (
 	kindLoad
 	kindHeartbeat
 	kindRelay
-	kindRefused
+	kindRejected
 )
 
 // nameHash is FNV-1a, 32 bits: it only tells federations apart that share a

@@ -26,37 +26,37 @@ var (
 	_ memberlist.MergeDelegate    = (*delegate)(nil)
 )
 
-// change is what memberlist told of one node since Run looked last.
-type change struct {
+// memberChange is what memberlist told of one node since Run looked last.
+type memberChange struct {
 	died  bool // it was gone, maybe only in between
 	alive bool // and is there now
 	edge  federation.Edge
 	addr  netip.AddrPort
 }
 
-// mailbox holds the changes of membership that Run has not seen yet: one a
+// membership holds the changes of membership that Run has not seen yet: one a
 // node, so it is bounded by the nodes that NotifyAlive lets in, and nothing of
 // it is ever dropped.
-type mailbox struct {
+type membership struct {
 	mu      sync.Mutex
-	changes map[string]change // mu
-	members map[string]change // mu; the last change of each node that is alive
-	of      *delegate         // mu; of the memberlist that counts
+	changes map[string]memberChange // mu
+	members map[string]memberChange // mu; the last change of each node that is alive
+	source  *delegate               // mu; of the memberlist that counts
 }
 
-// follow forgets everything: from now on only what another memberlist tells counts.
-func (m *mailbox) follow(d *delegate) {
+// reset forgets everything: from now on only what another memberlist tells counts.
+func (m *membership) reset(d *delegate) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.of = d
+	m.source = d
 	clear(m.members)
 	clear(m.changes)
 }
 
-func (m *mailbox) update(d *delegate, name string, apply func(*change)) {
+func (m *membership) update(d *delegate, name string, apply func(*memberChange)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.of != d {
+	if m.source != d {
 		return
 	}
 	c := m.changes[name]
@@ -72,13 +72,13 @@ func (m *mailbox) update(d *delegate, name string, apply func(*change)) {
 
 // take returns the changes since the last time; with all, every other member as
 // it is, too.
-func (m *mailbox) take(all bool) map[string]change {
+func (m *membership) take(all bool) map[string]memberChange {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if all {
 		for name, c := range m.members {
 			if _, changed := m.changes[name]; !changed {
-				m.changes[name] = change{alive: true, edge: c.edge, addr: c.addr}
+				m.changes[name] = memberChange{alive: true, edge: c.edge, addr: c.addr}
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func (m *mailbox) take(all bool) map[string]change {
 		return nil
 	}
 	taken := m.changes
-	m.changes = make(map[string]change)
+	m.changes = make(map[string]memberChange)
 	return taken
 }
 
@@ -111,22 +111,22 @@ func (d *delegate) MergeRemoteState(buf []byte, _ bool) {
 
 func (d *delegate) enqueue(message []byte) {
 	g := d.gossip
-	g.counters.received.Add(1)
+	g.stats.received.Add(1)
 	if len(message) > maxMessage {
-		g.counters.malformed.Add(1)
+		g.stats.malformed.Add(1)
 		return
 	}
 	size := int64(len(message))
 	if g.inboxBytes.Add(size) > maxInbox {
 		g.inboxBytes.Add(-size)
-		g.counters.inboxFull.Add(1)
+		g.stats.inboxFull.Add(1)
 		return
 	}
 	select {
 	case g.inbox <- append([]byte(nil), message...):
 	default:
 		g.inboxBytes.Add(-size)
-		g.counters.inboxFull.Add(1)
+		g.stats.inboxFull.Add(1)
 	}
 }
 
@@ -154,7 +154,7 @@ func (d *delegate) noteAlive(node *memberlist.Node) {
 		return // NotifyAlive has refused it
 	}
 	addr := addrOf(node)
-	g.membership.update(d, node.Name, func(c *change) { c.alive, c.edge, c.addr = true, edge, addr })
+	g.membership.update(d, node.Name, func(c *memberChange) { c.alive, c.edge, c.addr = true, edge, addr })
 	signal(g.wake)
 }
 
@@ -164,22 +164,22 @@ func (d *delegate) NotifyLeave(node *memberlist.Node) {
 	if node.Name == g.opts.Self.ID {
 		return
 	}
-	g.membership.update(d, node.Name, func(c *change) { c.died, c.alive = true, false })
+	g.membership.update(d, node.Name, func(c *memberChange) { c.died, c.alive = true, false })
 	signal(g.wake)
-	signal(g.kick)
+	signal(g.rejoinNow)
 }
 
 // NotifyConflict is called when an id is seen at a second address.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	g := d.gossip
-	if g.counters.conflicts.Add(1)%64 == 1 { // it repeats as long as both live
+	if g.stats.conflicts.Add(1)%64 == 1 { // it repeats as long as both live
 		g.log.Error("two edges have one id", "edge", existing.Name, "address", existing.Address(), "other", other.Address())
 	}
 	if existing.Name == g.opts.Self.ID {
 		// Maybe the other is this edge's dead predecessor at another
 		// address; meeting others again settles it once they know its death.
-		g.contested.Store(time.Now().Add(contestedFor).UnixNano())
-		signal(g.kick)
+		g.conflictUntil.Store(time.Now().Add(conflictRetryTime).UnixNano())
+		signal(g.rejoinNow)
 	}
 }
 
@@ -189,7 +189,7 @@ var errFull = errors.New("too many edges")
 func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 	g := d.gossip
 	if err := g.checkNode(node); err != nil {
-		g.counters.refused.Add(1)
+		g.stats.refused.Add(1)
 		return err
 	}
 	return nil
@@ -203,7 +203,7 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 			continue
 		}
 		if err := g.checkNode(node); err != nil && !errors.Is(err, errFull) {
-			g.counters.refused.Add(1)
+			g.stats.refused.Add(1)
 			return fmt.Errorf("refuse to join: %w", err)
 		}
 	}
@@ -235,7 +235,7 @@ func (g *Gossip) checkNode(node *memberlist.Node) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, noted := m.changes[node.Name]
-	if !noted && len(m.changes) >= maxEdges || !g.known.Load().admits(node.Name, m.members) {
+	if !noted && len(m.changes) >= maxEdges || !g.registered.Load().admits(node.Name, m.members) {
 		return errFull
 	}
 	return nil

@@ -13,12 +13,12 @@ import (
 // Merging is idempotent and commutative: see the property test.
 type deviations struct {
 	origin
-	version uint64 // the highest seen
-	floor   uint64 // changes up to here are in, by a whole set
-	held    map[federation.Key]heldRecord
-	count   uint64 // of held that are not withdrawn
-	hash    uint64 // sum over them
-	fresh   time.Time
+	version   uint64 // the highest seen
+	floor     uint64 // changes up to here are in, by a whole set
+	held      map[federation.Key]heldRecord
+	count     uint64 // of held that are not withdrawn
+	hash      uint64 // sum over them
+	confirmed time.Time
 }
 
 // heldRecord is a record and when this edge got it. Withdrawn ones are kept for
@@ -71,8 +71,8 @@ func (d *deviations) replace(s *set, copied bool, now time.Time) []record {
 		return nil
 	}
 	received := now.Add(-s.age)
-	if received.After(d.fresh) {
-		d.fresh = received
+	if received.After(d.confirmed) {
+		d.confirmed = received
 	}
 	var changed []record
 	in := make(map[federation.Key]struct{}, len(s.records))
@@ -100,11 +100,11 @@ func (d *deviations) replace(s *set, copied bool, now time.Time) []record {
 	return changed
 }
 
-// standing returns the whole set, as old as it is now.
-func (d *deviations) standing(now time.Time) set {
+// asSet returns the whole set, as old as it is now.
+func (d *deviations) asSet(now time.Time) set {
 	s := set{origin: d.origin, version: d.version, records: make([]record, 0, d.count)}
-	if !d.fresh.IsZero() {
-		s.age = max(now.Sub(d.fresh), 0)
+	if !d.confirmed.IsZero() {
+		s.age = max(now.Sub(d.confirmed), 0)
 	}
 	for _, held := range d.held {
 		if !held.withdrawn() {
@@ -115,21 +115,21 @@ func (d *deviations) standing(now time.Time) set {
 }
 
 // matches reports whether this is the set that a beat summarises.
-func (d *deviations) matches(b *beat) bool {
+func (d *deviations) matches(b *statusMessage) bool {
 	return d.count == b.count && d.hash == b.hash
 }
 
 // expire drops what was not repeated since the deadline, and returns what was
 // dropped as withdrawals: it is unknown now.
 func (d *deviations) expire(deadline time.Time) []record {
-	if d.fresh.After(deadline) && len(d.held) == int(d.count) {
+	if d.confirmed.After(deadline) && len(d.held) == int(d.count) {
 		return nil
 	}
 	var gone []record
 	for key, held := range d.held {
 		received := held.received
-		if !held.withdrawn() && d.fresh.After(received) {
-			received = d.fresh
+		if !held.withdrawn() && d.confirmed.After(received) {
+			received = d.confirmed
 		}
 		if received.After(deadline) {
 			continue

@@ -24,7 +24,7 @@ func history(random *rand.Rand, now time.Time) (*deviations, []any) {
 		own.put(r, now)
 		sent = append(sent, r)
 		if random.IntN(8) == 0 {
-			sent = append(sent, own.standing(now))
+			sent = append(sent, own.asSet(now))
 		}
 	}
 	return &own, sent
@@ -44,7 +44,7 @@ func deliver(to *deviations, sent []any, order []int, now time.Time) {
 func describe(d *deviations, now time.Time) string {
 	text := ""
 	for _, id := range []string{"u0", "u1", "u2", "u3", "u4", "u5"} {
-		for _, r := range d.standing(now).records {
+		for _, r := range d.asSet(now).records {
 			if r.key.ID == id {
 				text += fmt.Sprintf("%s:%d:%s ", id, r.version, r.status)
 			}
@@ -81,11 +81,11 @@ func TestWholeSetMakesUpForLoss(t *testing.T) {
 		var got deviations
 		got.reset(testOrigin)
 		deliver(&got, sent, random.Perm(len(sent))[:random.IntN(len(sent)+1)], now)
-		summary := beat{count: own.count, hash: own.hash}
+		summary := statusMessage{count: own.count, hash: own.hash}
 		if same := describe(&got, now) == describe(own, now); same != got.matches(&summary) {
 			t.Fatalf("seed %d: the summary says %t, the records %t", seed, got.matches(&summary), same)
 		}
-		whole := own.standing(now)
+		whole := own.asSet(now)
 		got.replace(&whole, false, now)
 		if g, w := describe(&got, now), describe(own, now); g != w {
 			t.Fatalf("seed %d: got %s, want %s", seed, g, w)
@@ -129,7 +129,7 @@ func TestDeviationsExpire(t *testing.T) {
 	if len(gone) != 1 || gone[0].key.ID != "u1" || gone[0].status != federation.HealthUnknown || d.count != 1 {
 		t.Errorf("expired %v", gone)
 	}
-	d.fresh = now.Add(10 * time.Second) // repeated
+	d.confirmed = now.Add(10 * time.Second) // repeated
 	if gone := d.expire(now.Add(5 * time.Second)); len(gone) != 0 {
 		t.Errorf("expired though repeated: %v", gone)
 	}
@@ -148,20 +148,20 @@ func TestAgeTravelsWithTheSet(t *testing.T) {
 	now := time.Now()
 	ttl := g.opts.Timing.RecordTTL()
 	s := set{origin: testOrigin, version: 1, age: ttl - time.Second, records: []record{testRecord("u1", 1, federation.Unhealthy)}}
-	g.takeMessage(s.append(newMessage(kindSet, g.name)), now)
+	g.handleMessage(s.append(newMessage(kindSet, g.name)), now)
 	p := g.peers["e1"]
 	if p.deviations.count != 1 {
 		t.Fatal("not taken")
 	}
-	if age := p.deviations.standing(now.Add(500 * time.Millisecond)).age; age < ttl-time.Second+500*time.Millisecond {
+	if age := p.deviations.asSet(now.Add(500 * time.Millisecond)).age; age < ttl-time.Second+500*time.Millisecond {
 		t.Errorf("passed on as %s old", age)
 	}
-	g.watchPeer(p, now.Add(1100*time.Millisecond))
+	g.checkPeer(p, now.Add(1100*time.Millisecond))
 	if p.deviations.count != 0 {
 		t.Error("not expired a second later")
 	}
 	s.age = ttl + time.Second
-	g.takeMessage(s.append(newMessage(kindSet, g.name)), now)
+	g.handleMessage(s.append(newMessage(kindSet, g.name)), now)
 	if p.deviations.count != 0 {
 		t.Error("an expired set was taken")
 	}

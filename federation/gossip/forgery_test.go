@@ -117,12 +117,12 @@ func (f *forger) packet() []byte {
 	var b []byte
 	switch f.IntN(8) {
 	case 0, 1:
-		forged := beat{
+		forged := statusMessage{
 			origin: o, seq: f.number(), revision: f.Int64N(1 << 62), clock: f.number(), version: f.number(), count: f.Uint64N(9), hash: f.Uint64(),
 			leaving: f.IntN(2) == 0, share: f.Uint64N(federation.MaxWeight),
 			entry: federation.EntryState(f.IntN(6)),
 		}
-		b = append([]byte{8}, forged.append(newMessage(kindBeat, name))...)
+		b = append([]byte{8}, forged.append(newMessage(kindStatus, name))...)
 	case 2:
 		forged := delta{origin: o, record: testRecord(id, 1+f.number()>>1, federation.HealthStatus(f.IntN(4)))}
 		b = append([]byte{8}, forged.append(newMessage(kindDelta, name))...)
@@ -238,9 +238,9 @@ func TestForgedGoodbyeIsOverruled(t *testing.T) {
 	g.opts.OnEdge = func(e federation.Edge) { told = e.Status }
 	now := time.Now()
 	take := func(o origin, seq uint64, leaving bool) federation.EdgeStatus {
-		b := beat{origin: o, seq: seq, leaving: leaving}
-		g.takeMessage(b.append(newMessage(kindBeat, g.name)), now)
-		g.callOut()
+		b := statusMessage{origin: o, seq: seq, leaving: leaving}
+		g.handleMessage(b.append(newMessage(kindStatus, g.name)), now)
+		g.runEffects()
 		if status := g.peers["e1"].edge.Status; told != status {
 			t.Errorf("it is %s, but others are told %s", status, told)
 		}
@@ -260,7 +260,7 @@ func TestForgedGoodbyeIsOverruled(t *testing.T) {
 	}
 	g.dirty = false
 	take(g.own.origin, 1000, true)
-	if next := g.beat(); !g.dirty || next.seq != 1001 || next.leaving {
+	if next := g.nextStatus(); !g.dirty || next.seq != 1001 || next.leaving {
 		t.Errorf("after a goodbye in its own name, the next beat is %+v, due %v", next, g.dirty)
 	}
 }

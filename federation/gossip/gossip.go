@@ -49,51 +49,51 @@ type State struct {
 // concurrent use, before, during and after Run; what is published before Run is
 // told as soon as others are met.
 type Gossip struct {
-	opts     Options
-	name     uint32 // hash of the federation's name
-	log      *slog.Logger
-	counters counters
+	opts  Options
+	name  uint32 // hash of the federation's name
+	log   *slog.Logger
+	stats counters
 
-	aliveOthers atomic.Int64
-	contested   atomic.Int64 // until then (Unix ns), another edge may have this edge's id
+	aliveOthers   atomic.Int64
+	conflictUntil atomic.Int64 // until then (Unix ns), another edge may have this edge's id
 
-	keys  *memberlist.Keyring             // nil: cleartext; has its own lock
-	queue memberlist.TransmitLimitedQueue // has its own lock
-	list  atomic.Pointer[memberlist.Memberlist]
-	wire  memberlist.NodeAwareTransport // set before ready is closed
+	keys      *memberlist.Keyring             // nil: cleartext; has its own lock
+	queue     memberlist.TransmitLimitedQueue // has its own lock
+	list      atomic.Pointer[memberlist.Memberlist]
+	transport memberlist.NodeAwareTransport // set before ready is closed
 
-	entering     sync.Mutex   // held while list is replaced, and from leave on
+	listMu       sync.Mutex   // held while list is replaced, and from leave on
 	probeTimeout atomic.Int64 // of list, in nanoseconds
 
-	ready chan struct{} // closed once the sockets are open
-	wake  chan struct{} // 1-buffered: something for Run to look at
-	kick  chan struct{} // 1-buffered: rejoin now
-	inbox chan []byte
+	ready     chan struct{} // closed once the sockets are open
+	wake      chan struct{} // 1-buffered: something for Run to look at
+	rejoinNow chan struct{} // 1-buffered: rejoin now
+	inbox     chan []byte
 
 	inboxBytes atomic.Int64
-	mail       chan letter
+	outbox     chan directMessage
 
-	membership mailbox
-	known      atomic.Pointer[known]
-	judged     *known // what Run judged the members by last
+	membership membership
+	registered atomic.Pointer[registeredEdges]
+	applied    *registeredEdges // what Run judged the members by last
 
-	mu      sync.Mutex
-	self    federation.Edge         // mu; Gossip filled in once listening
-	state   State                   // mu
-	own     deviations              // mu
-	loads   map[federation.Key]load // mu; announced, 0 once
-	pending map[federation.Key]load // mu; to be announced
-	loadSeq uint64                  // mu
-	beatSeq uint64                  // mu
-	dirty   bool                    // mu; a beat is due
-	beatAt  time.Time               // mu; last beat
-	signsAt time.Time               // mu; last signs of life
-	peers   map[string]*peer        // mu; by edge id
-	refused map[string]bool         // mu; edges that did not count while the registry answered
-	entered time.Time               // mu; when list was replaced last
-	started bool                    // mu
-	leaving bool                    // mu
-	effects effects                 // mu; what the handlers found, called out unlocked
+	mu           sync.Mutex
+	self         federation.Edge         // mu; Gossip filled in once listening
+	state        State                   // mu
+	own          deviations              // mu
+	loads        map[federation.Key]load // mu; announced, 0 once
+	pending      map[federation.Key]load // mu; to be announced
+	loadSeq      uint64                  // mu
+	statusSeq    uint64                  // mu
+	dirty        bool                    // mu; a beat is due
+	statusAt     time.Time               // mu; last beat
+	keepaliveAt  time.Time               // mu; last signs of life
+	peers        map[string]*peer        // mu; by edge id
+	rejected     map[string]bool         // mu; edges that did not count while the registry answered
+	listReplaced time.Time               // mu; when list was replaced last
+	started      bool                    // mu
+	leaving      bool                    // mu
+	effects      effects                 // mu; what the handlers found, called out unlocked
 }
 
 // New checks the options and returns a gossip that does nothing yet.
@@ -108,15 +108,15 @@ func New(opts Options) (*Gossip, error) {
 		log:        opts.Log,
 		ready:      make(chan struct{}),
 		wake:       make(chan struct{}, 1),
-		kick:       make(chan struct{}, 1),
+		rejoinNow:  make(chan struct{}, 1),
 		inbox:      make(chan []byte, inboxSize),
-		mail:       make(chan letter, maxEdges),
-		membership: mailbox{changes: make(map[string]change), members: make(map[string]change)},
+		outbox:     make(chan directMessage, maxEdges),
+		membership: membership{changes: make(map[string]memberChange), members: make(map[string]memberChange)},
 		self:       opts.Self,
 		loads:      make(map[federation.Key]load),
 		pending:    make(map[federation.Key]load),
 		peers:      make(map[string]*peer),
-		refused:    make(map[string]bool),
+		rejected:   make(map[string]bool),
 	}
 	if len(opts.Keys) > 0 {
 		var err error
@@ -124,7 +124,7 @@ func New(opts Options) (*Gossip, error) {
 			return nil, fmt.Errorf("gossip keys: %w", err)
 		}
 	}
-	g.known.Store(&known{})
+	g.registered.Store(&registeredEdges{})
 	g.self.Status = federation.EdgeAlive
 	g.self.Gossip = opts.Advertise
 	g.own.reset(origin{edge: opts.Self.ID, incarnation: opts.Self.Incarnation})
@@ -180,7 +180,7 @@ func (g *Gossip) publish(h *federation.HealthRecord, now time.Time) {
 	r.version = g.own.version + 1
 	r.encode()
 	if _, full := g.own.put(r, now); full {
-		g.counters.recordsFull.Add(1) // comes again with its next change
+		g.stats.recordsFull.Add(1) // comes again with its next change
 		return
 	}
 	d := delta{origin: g.own.origin, record: r}
@@ -246,7 +246,7 @@ func (g *Gossip) PublishLoad(key federation.Key, inFlight int64) {
 	case known && held.inFlight == n, !known && n == 0:
 		return
 	case !known && len(g.loads) >= maxLoads:
-		g.counters.loadsFull.Add(1)
+		g.stats.loadsFull.Add(1)
 		return
 	}
 	g.loads[key] = load{key: key, inFlight: n, seq: held.seq}
@@ -270,7 +270,7 @@ func (g *Gossip) RelayHeartbeat(ctx context.Context, edgeID string, key federati
 // ForwardRejectedHeartbeat tells the edge that owns an instance that a heartbeat of it was
 // refused here. Else it is like [Gossip.ForwardHeartbeat].
 func (g *Gossip) ForwardRejectedHeartbeat(ctx context.Context, edgeID string, key federation.Key) error {
-	return g.sendKey(ctx, kindRefused, edgeID, key)
+	return g.sendKey(ctx, kindRejected, edgeID, key)
 }
 
 func (g *Gossip) sendKey(ctx context.Context, k kind, edgeID string, key federation.Key) error {
@@ -302,8 +302,8 @@ func (g *Gossip) send(edgeID string, message []byte) error {
 	return nil
 }
 
-// letter is a message to one edge that the work loop does not wait for.
-type letter struct {
+// directMessage is a message to one edge that the work loop does not wait for.
+type directMessage struct {
 	edge    string
 	message []byte
 }
@@ -312,9 +312,9 @@ type letter struct {
 // many wait it is dropped: who asked asks again.
 func (g *Gossip) sendLater(edge string, message []byte) {
 	select {
-	case g.mail <- letter{edge: edge, message: message}:
+	case g.outbox <- directMessage{edge: edge, message: message}:
 	default:
-		g.counters.queueFull.Add(1)
+		g.stats.queueFull.Add(1)
 	}
 }
 
@@ -324,7 +324,7 @@ func (g *Gossip) deliver(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case l := <-g.mail:
+		case l := <-g.outbox:
 			if err := g.send(l.edge, l.message); err != nil {
 				g.log.Debug("message not delivered", "edge", l.edge, "error", err)
 			}
@@ -375,7 +375,7 @@ func (g *Gossip) members() int { return 1 + int(g.aliveOthers.Load()) }
 
 // Stats returns what gossip has met since it started.
 func (g *Gossip) Stats() Stats {
-	s := g.counters.stats()
+	s := g.stats.stats()
 	s.Queued = g.queue.NumQueued()
 	s.Members = g.members()
 	return s

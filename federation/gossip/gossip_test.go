@@ -446,7 +446,7 @@ func TestKnownAddressesAreTried(t *testing.T) {
 	}
 	kicked := func() bool {
 		select {
-		case <-g.kick:
+		case <-g.rejoinNow:
 			return true
 		default:
 			return false

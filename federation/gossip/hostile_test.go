@@ -88,10 +88,10 @@ func TestBadMessagesOfAMember(t *testing.T) {
 	stranger := delta{origin: origin{edge: "nobody", incarnation: 1}, record: testRecord("u9", 1, federation.Unhealthy)}
 	self := delta{origin: nodes[0].gossip.own.origin, record: testRecord("u9", 1<<60, federation.Unhealthy)}
 	name := nodes[0].gossip.name
-	send([]byte{schema, byte(kindBeat), 1})
-	send(append(newMessage(kindBeat, name), 0xff, 0xff))
-	send([]byte{schema + 1, byte(kindBeat), 0, 0, 0, 0, 1, 1, 'x'})
-	send(newMessage(kindBeat, name+1))
+	send([]byte{schema, byte(kindStatus), 1})
+	send(append(newMessage(kindStatus, name), 0xff, 0xff))
+	send([]byte{schema + 1, byte(kindStatus), 0, 0, 0, 0, 1, 1, 'x'})
+	send(newMessage(kindStatus, name+1))
 	send(newMessage(200, name))
 	send(forged.append(newMessage(kindDelta, name)))
 	send(stranger.append(newMessage(kindDelta, name)))

@@ -42,16 +42,16 @@ func (g *Gossip) correctLoads(l *loads) {
 	}
 }
 
-// takeLoads merges what another edge has in flight and reports whether any of
+// mergeLoads merges what another edge has in flight and reports whether any of
 // it is news. Held under mu.
-func (g *Gossip) takeLoads(l *loads, now time.Time) bool {
+func (g *Gossip) mergeLoads(l *loads, now time.Time) bool {
 	if !g.isPlausible(l.seq, now) {
 		return false
 	}
 	if g.isOwn(l.origin) {
 		g.correctLoads(l)
 	}
-	p := g.speaker(l.origin)
+	p := g.livePeer(l.origin)
 	if p == nil {
 		return false
 	}
@@ -62,7 +62,7 @@ func (g *Gossip) takeLoads(l *loads, now time.Time) bool {
 			continue
 		}
 		if !known && len(p.loads) >= maxLoads {
-			g.counters.loadsFull.Add(1)
+			g.stats.loadsFull.Add(1)
 			continue
 		}
 		news = true
@@ -72,7 +72,7 @@ func (g *Gossip) takeLoads(l *loads, now time.Time) bool {
 		}
 	}
 	if !news {
-		g.counters.stale.Add(1)
+		g.stats.stale.Add(1)
 	}
 	return news
 }

@@ -16,8 +16,8 @@ const logBurst = 20
 // logWriter turns memberlist's text lines into slog records, and counts those
 // that tell of a packet or stream that was thrown away.
 type logWriter struct {
-	log      *slog.Logger
-	counters *counters
+	log   *slog.Logger
+	stats *counters
 
 	mu     sync.Mutex
 	second time.Time // mu
@@ -46,7 +46,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 	text := strings.TrimPrefix(string(bytes.TrimSpace(line)), "memberlist: ")
 	text, _, _ = strings.Cut(text, " meta:(") // what follows is hundreds of numbers
 	if level == slog.LevelWarn && rejects(text) {
-		w.counters.rejected.Add(1)
+		w.stats.rejected.Add(1)
 	}
 	// memberlist closes its sockets before its loops have ended.
 	if strings.Contains(text, "use of closed network connection") {
@@ -56,7 +56,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 		return n, nil
 	}
 	if !w.admit(time.Now()) {
-		w.counters.logsDropped.Add(1)
+		w.stats.logsDropped.Add(1)
 		return n, nil
 	}
 	w.log.Log(context.Background(), level, "membership", "text", text)

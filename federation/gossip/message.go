@@ -15,7 +15,7 @@ type origin struct {
 
 // state is what two edges exchange when they meet: all they know.
 type state struct {
-	beats []beat
+	beats []statusMessage
 	raws  [][]byte // of beats
 	sets  []set
 }

@@ -26,7 +26,7 @@ func testRecord(id string, version uint64, status federation.HealthStatus) recor
 // samples are one good message of each kind.
 func samples() map[string][]byte {
 	name := nameHash(defaultName)
-	b := beat{
+	b := statusMessage{
 		origin: testOrigin, seq: 3, revision: 42, clock: 17, digest: "abcd", config: "c0ffee",
 		lag: 5 * time.Millisecond, version: 9, count: 2, hash: 1 << 63, share: 35, entry: federation.EntryInService, stale: true,
 	}
@@ -38,8 +38,8 @@ func samples() map[string][]byte {
 	leaving := b
 	leaving.leaving, leaving.share, leaving.entry = true, 0, federation.EntryLeaving
 	return map[string][]byte{
-		"beat":      b.append(newMessage(kindBeat, name)),
-		"leaving":   leaving.append(newMessage(kindBeat, name)),
+		"beat":      b.append(newMessage(kindStatus, name)),
+		"leaving":   leaving.append(newMessage(kindStatus, name)),
 		"delta":     d.append(newMessage(kindDelta, name)),
 		"set":       s.append(newMessage(kindSet, name)),
 		"state":     state,
@@ -191,7 +191,7 @@ func TestMalformedMessages(t *testing.T) {
 	}{
 		"short":            {[]byte{schema, 1}, errMalformed},
 		"later schema":     {append([]byte{2, 2}, make([]byte, 8)...), errSchema},
-		"other federation": {newMessage(kindBeat, name+1), errForeign},
+		"other federation": {newMessage(kindStatus, name+1), errForeign},
 	} {
 		if _, _, err := readHeader(c.message, name); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", what, err)
@@ -207,10 +207,10 @@ func offline(t testing.TB) *Gossip {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.membership.update(nil, "e1", func(c *change) {
+	g.membership.update(nil, "e1", func(c *memberChange) {
 		c.alive, c.edge = true, federation.Edge{ID: "e1", Incarnation: testOrigin.incarnation}
 	})
-	g.takeMembership(time.Now())
+	g.applyMembership(time.Now())
 	g.effects = effects{}
 	return g
 }
@@ -221,9 +221,9 @@ func TestPanicOverOnePeer(t *testing.T) {
 	g.opts.OnPanic = func(*guard.Panic) { recovered++ }
 	g.log = nil // panics
 	for _, id := range []string{"e2", "e3", "e4"} {
-		g.membership.update(nil, id, func(c *change) { c.alive, c.edge = true, federation.Edge{ID: id, Incarnation: 1} })
+		g.membership.update(nil, id, func(c *memberChange) { c.alive, c.edge = true, federation.Edge{ID: id, Incarnation: 1} })
 	}
-	g.takeMembership(time.Now())
+	g.applyMembership(time.Now())
 	if recovered != 3 || g.members() != 5 {
 		t.Errorf("%d panics, %d members", recovered, g.members())
 	}
@@ -240,23 +240,23 @@ func FuzzMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, message []byte) {
 		g := offline(t)
 		now := time.Now()
-		g.takeMessage(samples()["delta"], now)
-		g.takeMessage(samples()["beat"], now)
-		before, held := g.Edges(), g.peers["e1"].deviations.standing(now)
+		g.handleMessage(samples()["delta"], now)
+		g.handleMessage(samples()["beat"], now)
+		before, held := g.Edges(), g.peers["e1"].deviations.asSet(now)
 		dropped := func() uint64 {
 			s := g.Stats()
 			return s.Malformed + s.Foreign + s.Unsupported + s.Implausible
 		}
 		was := dropped()
 		g.effects = effects{}
-		g.takeMessage(message, now)
+		g.handleMessage(message, now)
 		if dropped() == was {
 			return
 		}
 		if after := g.Edges(); !reflect.DeepEqual(before, after) {
 			t.Errorf("dropped, and changed %+v to %+v", before, after)
 		}
-		if after := g.peers["e1"].deviations.standing(now); !reflect.DeepEqual(held, after) {
+		if after := g.peers["e1"].deviations.asSet(now); !reflect.DeepEqual(held, after) {
 			t.Errorf("dropped, and changed %+v to %+v", held, after)
 		}
 		if !reflect.DeepEqual(g.effects, effects{}) {

@@ -90,7 +90,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) error {
 			prometheus.GaugeOpts{Name: name, Help: help},
 			func() float64 { return float64(read(g.Stats())) }))
 	}
-	c := &g.counters
+	c := &g.stats
 	counter(nil, "grayfed_gossip_received_messages_total", "Gossip messages received, good and bad.", &c.received)
 	for reason, v := range map[string]*atomic.Uint64{
 		"malformed": &c.malformed, "foreign": &c.foreign, "schema": &c.unsupported,

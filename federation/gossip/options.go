@@ -37,7 +37,7 @@ const (
 	defaultStreams   = 128
 	measureAttempts  = 5
 	measureEvery     = 10 * time.Minute
-	meetAgain        = 5 * time.Second // for members that are alive, after the memberlist was replaced
+	rejoinGrace      = 5 * time.Second // for members that are alive, after the memberlist was replaced
 	syncRequestEvery = time.Second
 	echoAfter        = 500 * time.Millisecond // an edge's beats do not overtake each other by that much
 )

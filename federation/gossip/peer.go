@@ -20,12 +20,12 @@ type peer struct {
 		seq     uint64
 		raw     []byte // the last, as it came, for passing on
 		at      time.Time
-		summary beat // the last: what its deviations should be
+		summary statusMessage // the last: what its deviations should be
 		gapped  time.Time
 		asked   time.Time
 	}
 	deviations deviations
-	told       time.Time // when all its deviations were last passed on to OnHealth
+	reportedAt time.Time // when all its deviations were last passed on to OnHealth
 	loads      map[federation.Key]heldLoad
 	measured   time.Time // when roundTrip was measured last
 	roundTrip  time.Duration
@@ -40,7 +40,7 @@ type peer struct {
 // hear notes a sign of life. Beats are numbered, so that one which was passed on
 // late is none. It reports whether a dead edge, whose packets still come, says something new
 // of its entry in DNS.
-func (p *peer) hear(b *beat, now time.Time) bool {
+func (p *peer) hear(b *statusMessage, now time.Time) bool {
 	if b.leaving || b.incarnation != p.edge.Incarnation || b.seq <= p.heard.seq {
 		return false
 	}
@@ -98,8 +98,8 @@ type loadChange struct {
 	inFlight int64
 }
 
-// callOut passes on what the handlers found, without a lock.
-func (g *Gossip) callOut() {
+// runEffects passes on what the handlers found, without a lock.
+func (g *Gossip) runEffects() {
 	g.mu.Lock()
 	e := g.effects
 	g.effects = effects{}
@@ -126,24 +126,24 @@ func (g *Gossip) callOut() {
 	}
 	if len(e.signs) > 0 {
 		g.mu.Lock()
-		sign := g.beat().append(newMessage(kindBeat, g.name))
+		sign := g.nextStatus().append(newMessage(kindStatus, g.name))
 		g.mu.Unlock()
 		for _, node := range e.signs {
 			g.sendPacket(node, sign)
 		}
 	}
 	for _, echo := range e.echoes {
-		g.sendPacket(echo.to, append(newMessage(kindBeat, g.name), echo.beat...))
+		g.sendPacket(echo.to, append(newMessage(kindStatus, g.name), echo.beat...))
 	}
 	for _, s := range e.syncs {
-		g.counters.syncs.Add(1)
+		g.stats.syncs.Add(1)
 		asked := s.edge
 		s.origin = g.own.origin
 		g.sendLater(asked, s.append(newMessage(kindSyncRequest, g.name)))
 	}
 	for _, id := range e.sets {
 		g.mu.Lock()
-		s := g.own.standing(time.Now())
+		s := g.own.asSet(time.Now())
 		s.age = 0
 		message := s.append(newMessage(kindSet, g.name))
 		g.mu.Unlock()
@@ -162,17 +162,17 @@ func (g *Gossip) sendPacket(to *memberlist.Node, message []byte) {
 	}
 }
 
-// takeMembership brings the peers up to what memberlist told. A panic ends only the
+// applyMembership brings the peers up to what memberlist told. A panic ends only the
 // change of one peer.
-func (g *Gossip) takeMembership(now time.Time) {
-	known := g.known.Load()
-	changes := g.membership.take(known != g.judged)
-	g.judged = known
+func (g *Gossip) applyMembership(now time.Time) {
+	known := g.registered.Load()
+	changes := g.membership.take(known != g.applied)
+	g.applied = known
 	if changes == nil {
 		return
 	}
 	for id, c := range changes {
-		g.opts.OnPanic.Do(func() { g.takeChange(id, c, now) })
+		g.opts.OnPanic.Do(func() { g.applyChange(id, c, now) })
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -185,14 +185,14 @@ func (g *Gossip) takeMembership(now time.Time) {
 	g.aliveOthers.Store(int64(alive))
 }
 
-// takeChange brings one peer up to what memberlist told.
-func (g *Gossip) takeChange(id string, c change, now time.Time) {
+// applyChange brings one peer up to what memberlist told.
+func (g *Gossip) applyChange(id string, c memberChange, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.peers[id]
-	counts := g.counts(id)
+	counts := g.accepts(id)
 	if p != nil && (c.died || !counts || c.alive && c.edge.Incarnation != p.edge.Incarnation) {
-		g.bury(p, federation.EdgeDead, now)
+		g.markGone(p, federation.EdgeDead, now)
 		p.member = false
 	}
 	switch {
@@ -200,15 +200,15 @@ func (g *Gossip) takeChange(id string, c change, now time.Time) {
 		delete(g.peers, id)
 		return
 	case c.alive:
-		if p = g.admit(id, now); p == nil {
+		if p = g.addPeer(id, now); p == nil {
 			return
 		}
-		g.greet(p, c)
+		g.markAlive(p, c)
 	}
 }
 
-// admit returns the peer of an id, made if there is room. Held under mu.
-func (g *Gossip) admit(id string, now time.Time) *peer {
+// addPeer returns the peer of an id, made if there is room. Held under mu.
+func (g *Gossip) addPeer(id string, now time.Time) *peer {
 	if p := g.peers[id]; p != nil {
 		return p
 	}
@@ -220,7 +220,7 @@ func (g *Gossip) admit(id string, now time.Time) *peer {
 			}
 		}
 		if oldest == "" {
-			g.counters.refused.Add(1)
+			g.stats.refused.Add(1)
 			g.log.Error("no room for another edge", "edge", id, "limit", maxEdges)
 			return nil
 		}
@@ -232,11 +232,11 @@ func (g *Gossip) admit(id string, now time.Time) *peer {
 	return p
 }
 
-// greet makes a peer alive as the node described. Held under mu.
-func (g *Gossip) greet(p *peer, c change) {
+// markAlive makes a peer alive as the node described. Held under mu.
+func (g *Gossip) markAlive(p *peer, c memberChange) {
 	was := p.edge
 	if was.Incarnation != c.edge.Incarnation {
-		p.beats.seq, p.beats.raw, p.beats.summary, p.heard.seq = 0, nil, beat{}, 0
+		p.beats.seq, p.beats.raw, p.beats.summary, p.heard.seq = 0, nil, statusMessage{}, 0
 		p.measured = time.Time{}
 		p.edge = c.edge
 	}
@@ -257,9 +257,9 @@ func (g *Gossip) greet(p *peer, c change) {
 	}
 }
 
-// bury makes a peer dead or departed and forgets all it said of others. Held
+// markGone makes a peer dead or departed and forgets all it said of others. Held
 // under mu.
-func (g *Gossip) bury(p *peer, status federation.EdgeStatus, now time.Time) {
+func (g *Gossip) markGone(p *peer, status federation.EdgeStatus, now time.Time) {
 	if p.edge.Status == status || p.edge.Status == federation.EdgeLeft {
 		return
 	}
@@ -284,11 +284,11 @@ func (g *Gossip) bury(p *peer, status federation.EdgeStatus, now time.Time) {
 	g.effects.edges = append(g.effects.edges, p.edge)
 }
 
-// watchPeer expires what a peer has not repeated and asks about gaps. Held
+// checkPeer expires what a peer has not repeated and asks about gaps. Held
 // under mu.
-func (g *Gossip) watchPeer(p *peer, now time.Time) {
-	if p.alive() && !p.member && now.Sub(g.entered) > meetAgain {
-		g.bury(p, federation.EdgeDead, now)
+func (g *Gossip) checkPeer(p *peer, now time.Time) {
+	if p.alive() && !p.member && now.Sub(g.listReplaced) > rejoinGrace {
+		g.markGone(p, federation.EdgeDead, now)
 	}
 	if !p.alive() {
 		return
@@ -305,7 +305,7 @@ func (g *Gossip) watchPeer(p *peer, now time.Time) {
 	}
 	b := &p.beats
 	// A beat may be a little behind the change that it sums up.
-	if b.gapped.IsZero() || now.Sub(b.gapped) < max(6*g.opts.Timing.GossipInterval, 2*g.spacing()) || now.Sub(b.asked) < syncRequestEvery {
+	if b.gapped.IsZero() || now.Sub(b.gapped) < max(6*g.opts.Timing.GossipInterval, 2*g.statusSpacing()) || now.Sub(b.asked) < syncRequestEvery {
 		return
 	}
 	b.asked = now

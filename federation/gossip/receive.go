@@ -8,24 +8,24 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// takeMessage decodes a message and merges it. What is malformed, foreign or
+// handleMessage decodes a message and merges it. What is malformed, foreign or
 // implausible is counted and changes nothing: a message is decoded as a whole
 // before anything of it is looked at.
-func (g *Gossip) takeMessage(message []byte, now time.Time) {
+func (g *Gossip) handleMessage(message []byte, now time.Time) {
 	k, body, err := readHeader(message, g.name)
 	if err != nil {
 		g.refuse(err)
 		return
 	}
 	switch k {
-	case kindBeat:
+	case kindStatus:
 		b, err := decodeBeat(body)
 		if g.refuse(err) {
 			return
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.takeBeat(&b, body, now) {
+		if g.mergeStatus(&b, body, now) {
 			g.broadcast("b/"+b.edge, message)
 		}
 	case kindDelta:
@@ -35,7 +35,7 @@ func (g *Gossip) takeMessage(message []byte, now time.Time) {
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.takeDelta(&d, now) {
+		if g.mergeDelta(&d, now) {
 			g.broadcast(subjectName("h", d.edge, d.record.key), message)
 		}
 	case kindLoad:
@@ -45,7 +45,7 @@ func (g *Gossip) takeMessage(message []byte, now time.Time) {
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.takeLoads(&l, now) {
+		if g.mergeLoads(&l, now) {
 			g.broadcast(sequenceName("l", l.edge, l.seq), message)
 		}
 	case kindSet:
@@ -55,7 +55,7 @@ func (g *Gossip) takeMessage(message []byte, now time.Time) {
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.takeSet(&s, false, now)
+		g.mergeSet(&s, false, now)
 	case kindState:
 		s, err := decodeState(body)
 		if g.refuse(err) {
@@ -64,10 +64,10 @@ func (g *Gossip) takeMessage(message []byte, now time.Time) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		for i := range s.sets {
-			g.takeSet(&s.sets[i], true, now)
+			g.mergeSet(&s.sets[i], true, now)
 		}
 		for i := range s.beats {
-			g.takeBeat(&s.beats[i], s.raws[i], now)
+			g.mergeStatus(&s.beats[i], s.raws[i], now)
 		}
 	case kindSyncRequest:
 		s, err := decodeSyncRequest(body)
@@ -76,11 +76,11 @@ func (g *Gossip) takeMessage(message []byte, now time.Time) {
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		if g.speaker(s.origin) != nil && g.isPlausible(s.version, now) {
+		if g.livePeer(s.origin) != nil && g.isPlausible(s.version, now) {
 			g.own.version = max(g.own.version, s.version)
 			g.effects.sets = append(g.effects.sets, s.edge)
 		}
-	case kindHeartbeat, kindRelay, kindRefused:
+	case kindHeartbeat, kindRelay, kindRejected:
 		key, err := decodeKey(body)
 		if g.refuse(err) {
 			return
@@ -90,14 +90,14 @@ func (g *Gossip) takeMessage(message []byte, now time.Time) {
 		switch k {
 		case kindRelay:
 			g.effects.relays = append(g.effects.relays, key)
-		case kindRefused:
+		case kindRejected:
 			g.effects.refused = append(g.effects.refused, key)
 		default:
 			g.effects.heartbeats = append(g.effects.heartbeats, key)
 		}
 	default:
 		// A kind of a later version: nothing that this one needs.
-		g.counters.unsupported.Add(1)
+		g.stats.unsupported.Add(1)
 	}
 }
 
@@ -107,28 +107,28 @@ func (g *Gossip) refuse(err error) bool {
 	case err == nil:
 		return false
 	case errors.Is(err, errForeign):
-		g.counters.foreign.Add(1)
+		g.stats.foreign.Add(1)
 	case errors.Is(err, errSchema):
-		g.counters.unsupported.Add(1)
+		g.stats.unsupported.Add(1)
 	default:
-		g.counters.malformed.Add(1)
+		g.stats.malformed.Add(1)
 		g.log.Debug("malformed gossip dropped", "error", err)
 	}
 	return true
 }
 
-// speaker returns the living peer whose word this is, in that very life of it;
+// livePeer returns the living peer whose word this is, in that very life of it;
 // nil, counted, for any other. An edge's own words coming back are stale. Held
 // under mu.
-func (g *Gossip) speaker(o origin) *peer {
+func (g *Gossip) livePeer(o origin) *peer {
 	p := g.peers[o.edge]
 	switch {
 	case o.edge == g.self.ID, p != nil && o.incarnation < p.edge.Incarnation:
-		g.counters.stale.Add(1)
+		g.stats.stale.Add(1)
 		return nil
 	case p == nil || !p.alive() || o.incarnation > p.edge.Incarnation:
 		// It comes again by a beat once membership has told of it.
-		g.counters.unknown.Add(1)
+		g.stats.unknown.Add(1)
 		return nil
 	}
 	return p
@@ -141,7 +141,7 @@ func (g *Gossip) isPlausible(number uint64, now time.Time) bool {
 	if number <= uint64(max(now.UnixNano(), 0)) {
 		return true
 	}
-	g.counters.implausible.Add(1)
+	g.stats.implausible.Add(1)
 	return false
 }
 
@@ -150,13 +150,13 @@ func (g *Gossip) isPlausible(number uint64, now time.Time) bool {
 // correct it at once. Held under mu.
 func (g *Gossip) isOwn(o origin) bool { return o == g.own.origin }
 
-// takeBeat merges a beat and reports whether it is news. Held under mu.
-func (g *Gossip) takeBeat(b *beat, raw []byte, now time.Time) bool {
+// mergeStatus merges a beat and reports whether it is news. Held under mu.
+func (g *Gossip) mergeStatus(b *statusMessage, raw []byte, now time.Time) bool {
 	if !g.isPlausible(b.seq, now) {
 		return false
 	}
-	if g.isOwn(b.origin) && (b.seq > g.beatSeq || b.leaving || b.seq == g.beatSeq && !g.said(b)) {
-		g.beatSeq, g.dirty = max(g.beatSeq, b.seq), true
+	if g.isOwn(b.origin) && (b.seq > g.statusSeq || b.leaving || b.seq == g.statusSeq && !g.said(b)) {
+		g.statusSeq, g.dirty = max(g.statusSeq, b.seq), true
 	}
 	p := g.peers[b.edge]
 	if p != nil && p.hear(b, now) {
@@ -169,7 +169,7 @@ func (g *Gossip) takeBeat(b *beat, raw []byte, now time.Time) bool {
 			g.effects.echoes = append(g.effects.echoes, echo{to: p.node(), beat: p.beats.raw})
 		case b.seq <= p.beats.seq:
 		case b.leaving:
-			g.bury(p, federation.EdgeLeft, now)
+			g.markGone(p, federation.EdgeLeft, now)
 			p.beats.seq, p.beats.at, p.beats.raw = b.seq, now, bytes.Clone(raw)
 			return true
 		case !p.alive() && p.member: // it did not say goodbye itself, as it is still there
@@ -177,17 +177,17 @@ func (g *Gossip) takeBeat(b *beat, raw []byte, now time.Time) bool {
 			g.effects.edges = append(g.effects.edges, p.edge)
 		}
 	}
-	p = g.speaker(b.origin)
+	p = g.livePeer(b.origin)
 	if p == nil {
 		return false
 	}
 	if b.seq <= p.beats.seq {
-		g.counters.stale.Add(1)
+		g.stats.stale.Add(1)
 		return false
 	}
 	if c := g.opts.Clock; c != nil {
 		if err := c.WitnessBounded(b.clock, g.opts.MaxJump); err != nil {
-			g.counters.implausible.Add(1)
+			g.stats.implausible.Add(1)
 			b.clock = p.edge.Clock
 		}
 	}
@@ -218,39 +218,39 @@ func (g *Gossip) compare(p *peer, now time.Time) {
 		return
 	}
 	b.gapped = time.Time{}
-	if b.at.After(d.fresh) {
-		d.fresh = b.at
+	if b.at.After(d.confirmed) {
+		d.confirmed = b.at
 	}
-	if d.count == 0 || now.Sub(p.told) < g.opts.Timing.RefreshInterval*3/4 {
+	if d.count == 0 || now.Sub(p.reportedAt) < g.opts.Timing.RefreshInterval*3/4 {
 		return
 	}
-	p.told = now
+	p.reportedAt = now
 	for _, held := range d.held {
 		if !held.withdrawn() {
-			g.effects.health = append(g.effects.health, held.health(d.origin, d.fresh))
+			g.effects.health = append(g.effects.health, held.health(d.origin, d.confirmed))
 		}
 	}
 }
 
-// takeDelta merges one change and reports whether it is news. Held under mu.
-func (g *Gossip) takeDelta(d *delta, now time.Time) bool {
+// mergeDelta merges one change and reports whether it is news. Held under mu.
+func (g *Gossip) mergeDelta(d *delta, now time.Time) bool {
 	if !g.isPlausible(d.record.version, now) {
 		return false
 	}
 	if g.isOwn(d.origin) && !bytes.Equal(g.own.held[d.record.key].raw, d.record.raw) {
 		g.own.version, g.dirty = max(g.own.version, d.record.version), true
 	}
-	p := g.speaker(d.origin)
+	p := g.livePeer(d.origin)
 	if p == nil {
 		return false
 	}
 	news, full := p.deviations.put(d.record, now)
 	switch {
 	case full:
-		g.counters.recordsFull.Add(1)
+		g.stats.recordsFull.Add(1)
 		return false
 	case !news:
-		g.counters.stale.Add(1)
+		g.stats.stale.Add(1)
 		return false
 	}
 	g.effects.health = append(g.effects.health, d.record.health(d.origin, now))
@@ -258,13 +258,13 @@ func (g *Gossip) takeDelta(d *delta, now time.Time) bool {
 	return true
 }
 
-// takeSet merges all deviations of an edge, which it sent itself or which another
+// mergeSet merges all deviations of an edge, which it sent itself or which another
 // has copied. Held under mu.
-func (g *Gossip) takeSet(s *set, copied bool, now time.Time) {
+func (g *Gossip) mergeSet(s *set, copied bool, now time.Time) {
 	if s.edge == g.self.ID || s.age > g.opts.Timing.RecordTTL() || !g.isPlausible(s.version, now) {
 		return // this edge knows itself best, and old news is no news
 	}
-	p := g.speaker(s.origin)
+	p := g.livePeer(s.origin)
 	if p == nil {
 		return
 	}
@@ -281,16 +281,16 @@ func (g *Gossip) localState(now time.Time) []byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	b := newMessage(kindState, g.name)
-	own := g.own.standing(now)
+	own := g.own.asSet(now)
 	own.age = 0
 	b = appendBytes(b, tagStateSet, own.append(nil))
-	b = appendBytes(b, tagStateBeat, g.beat().append(nil))
+	b = appendBytes(b, tagStateBeat, g.nextStatus().append(nil))
 	for _, p := range g.peers {
 		if !p.alive() {
 			continue
 		}
 		var said []byte
-		if s := p.deviations.standing(now); !p.deviations.fresh.IsZero() && s.age <= g.opts.Timing.RecordTTL() {
+		if s := p.deviations.asSet(now); !p.deviations.confirmed.IsZero() && s.age <= g.opts.Timing.RecordTTL() {
 			said = appendBytes(said, tagStateSet, s.append(nil))
 		}
 		if p.beats.raw != nil && now.Sub(p.beats.at) <= g.opts.Timing.RecordTTL() {

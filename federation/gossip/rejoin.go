@@ -14,9 +14,9 @@ import (
 const (
 	// rejoinParallel is how many addresses are tried at once.
 	rejoinParallel = 8
-	// contestedFor is how long an edge keeps asking for its id after it saw
+	// conflictRetryTime is how long an edge keeps asking for its id after it saw
 	// another have it: a predecessor that died is found dead by then.
-	contestedFor = 10 * time.Second
+	conflictRetryTime = 10 * time.Second
 )
 
 // rejoin keeps trying the known edges that are not alive, for ever: that is
@@ -28,7 +28,7 @@ func (g *Gossip) rejoin(ctx context.Context) {
 	defer timer.Stop()
 	for {
 		pause := t.RejoinMin
-		if !g.isContested() {
+		if !g.hasIDConflict() {
 			pause += time.Duration(g.opts.Rand() * float64(t.RejoinMax-t.RejoinMin))
 		}
 		timer.Reset(pause)
@@ -36,7 +36,7 @@ func (g *Gossip) rejoin(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-g.kick:
+		case <-g.rejoinNow:
 			// Something changed; but a death that repeats must not make
 			// this loop spin.
 			timer.Reset(t.RejoinMin)
@@ -47,12 +47,12 @@ func (g *Gossip) rejoin(ctx context.Context) {
 			}
 		}
 		g.joinAbsent(ctx)
-		g.adapt(ctx)
+		g.adaptProbeTimeout(ctx)
 	}
 }
 
-// isContested reports whether another edge was seen with this one's id lately.
-func (g *Gossip) isContested() bool { return time.Now().UnixNano() < g.contested.Load() }
+// hasIDConflict reports whether another edge was seen with this one's id lately.
+func (g *Gossip) hasIDConflict() bool { return time.Now().UnixNano() < g.conflictUntil.Load() }
 
 // joinAbsent tries once every known address where no living edge is.
 func (g *Gossip) joinAbsent(ctx context.Context) {
@@ -81,7 +81,7 @@ func (g *Gossip) joinAbsent(ctx context.Context) {
 func (g *Gossip) absent(ctx context.Context) []netip.AddrPort {
 	g.mu.Lock()
 	names := append([]string(nil), g.opts.Peers...)
-	for _, address := range g.known.Load().addresses {
+	for _, address := range g.registered.Load().addresses {
 		if validatePeer(address) == nil {
 			names = append(names, address)
 		}
@@ -90,7 +90,7 @@ func (g *Gossip) absent(ctx context.Context) []netip.AddrPort {
 	self, _ := netip.ParseAddrPort(g.self.Gossip)
 	skip[self] = struct{}{}
 	var absent []netip.AddrPort
-	contested := g.isContested()
+	contested := g.hasIDConflict()
 	for _, p := range g.peers {
 		switch {
 		case p.alive() && contested:
@@ -146,16 +146,16 @@ func (g *Gossip) resolve(ctx context.Context, peer string) []netip.AddrPort {
 
 // join exchanges all state with the edge at an address.
 func (g *Gossip) join(addr netip.AddrPort) error {
-	g.counters.rejoins.Add(1)
+	g.stats.rejoins.Add(1)
 	_, err := g.list.Load().Join([]string{addr.String()})
 	return err
 }
 
-// adapt has probes wait for as long as the answer of the farthest edge needs, but not much
+// adaptProbeTimeout has probes wait for as long as the answer of the farthest edge needs, but not much
 // longer: a link may only have been slow for a while.
-func (g *Gossip) adapt(ctx context.Context) {
+func (g *Gossip) adaptProbeTimeout(ctx context.Context) {
 	configured, timeout := g.opts.Timing.ProbeTimeout, time.Duration(g.probeTimeout.Load())
-	farthest, wanted := g.farthest(ctx, configured*2/3), configured
+	farthest, wanted := g.longestRoundTrip(ctx, configured*2/3), configured
 	if farthest > configured*2/3 {
 		wanted = 2 * farthest
 	}
@@ -164,17 +164,17 @@ func (g *Gossip) adapt(ctx context.Context) {
 	}
 	g.log.Info("gossip adapts to the distance of the farthest edge; the longer it waits for answers, the later it notices that an edge died",
 		"round_trip", farthest, "gossip.probe_timeout", configured, "before", timeout, "now", wanted)
-	if err := g.reenter(ctx, wanted); err != nil {
+	if err := g.replaceList(ctx, wanted); err != nil {
 		g.log.Error("gossip cannot go on: restart this edge", "error", err)
 		return
 	}
 	g.joinAbsent(ctx)
 }
 
-// farthest returns the longest round trip to a known edge, after measuring those that are
+// longestRoundTrip returns the longest round trip to a known edge, after measuring those that are
 // due. Edges that died count too, as they may return. Below near, a round trip may be shorter
 // than it says.
-func (g *Gossip) farthest(ctx context.Context, near time.Duration) (longest time.Duration) {
+func (g *Gossip) longestRoundTrip(ctx context.Context, near time.Duration) (longest time.Duration) {
 	now := time.Now()
 	var measuring sync.WaitGroup
 	g.mu.Lock()
@@ -205,21 +205,21 @@ func (g *Gossip) farthest(ctx context.Context, near time.Duration) (longest time
 	return longest
 }
 
-// reenter replaces the memberlist, which cannot change how long its probes wait.
+// replaceList replaces the memberlist, which cannot change how long its probes wait.
 // The new one has to meet all edges again; until then they count as alive.
-func (g *Gossip) reenter(ctx context.Context, probeTimeout time.Duration) error {
-	g.entering.Lock()
-	defer g.entering.Unlock()
+func (g *Gossip) replaceList(ctx context.Context, probeTimeout time.Duration) error {
+	g.listMu.Lock()
+	defer g.listMu.Unlock()
 	if ctx.Err() != nil {
 		return nil // leave needs the old one
 	}
 	g.mu.Lock()
-	g.entered = time.Now()
+	g.listReplaced = time.Now()
 	for _, p := range g.peers {
 		p.member = false
 	}
 	g.mu.Unlock()
-	return errors.Join(g.list.Load().Shutdown(), g.enter(probeTimeout))
+	return errors.Join(g.list.Load().Shutdown(), g.createList(probeTimeout))
 }
 
 // roundTrip measures the way to an address and back by the time of a TCP
@@ -232,7 +232,7 @@ func (g *Gossip) roundTrip(ctx context.Context, addr netip.AddrPort, near time.D
 			return 0, err
 		}
 		started := time.Now()
-		conn, err := g.wire.DialTimeout(addr.String(), g.opts.Timing.StreamTimeout)
+		conn, err := g.transport.DialTimeout(addr.String(), g.opts.Timing.StreamTimeout)
 		if err != nil {
 			return 0, err
 		}

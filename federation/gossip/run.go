@@ -32,8 +32,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 	if err := g.open(); err != nil {
 		return err
 	}
-	if err := g.enter(g.opts.Timing.ProbeTimeout); err != nil {
-		return errors.Join(err, g.wire.Shutdown())
+	if err := g.createList(g.opts.Timing.ProbeTimeout); err != nil {
+		return errors.Join(err, g.transport.Shutdown())
 	}
 	close(g.ready)
 
@@ -45,7 +45,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	g.work(ctx)
 	g.leave()
 	// Whoever reads from the sockets goes last.
-	err := errors.Join(g.wire.Shutdown(), g.list.Load().Shutdown())
+	err := errors.Join(g.transport.Shutdown(), g.list.Load().Shutdown())
 	wg.Wait()
 	if err != nil {
 		return fmt.Errorf("stop gossip: %w", err)
@@ -56,13 +56,13 @@ func (g *Gossip) Run(ctx context.Context) error {
 // open opens the sockets.
 func (g *Gossip) open() error {
 	bind := parsed(g.opts.Bind)
-	inner, err := listen(bind, g.keys, g.opts.MaxStreams, g.memberLog(), &g.counters)
+	inner, err := listen(bind, g.keys, g.opts.MaxStreams, g.memberLog(), &g.stats)
 	if err != nil {
 		return err
 	}
-	g.wire = inner
+	g.transport = inner
 	if g.opts.wrap != nil {
-		g.wire = g.opts.wrap(inner)
+		g.transport = g.opts.wrap(inner)
 	}
 	advertise := parsed(g.opts.Advertise)
 	if advertise.Port() == 0 {
@@ -75,16 +75,16 @@ func (g *Gossip) open() error {
 }
 
 func (g *Gossip) memberLog() *log.Logger {
-	return log.New(&logWriter{log: g.opts.Log, counters: &g.counters}, "", 0)
+	return log.New(&logWriter{log: g.opts.Log, stats: &g.stats}, "", 0)
 }
 
-// enter creates the memberlist, which takes part from then on.
-func (g *Gossip) enter(probeTimeout time.Duration) error {
+// createList creates the memberlist, which takes part from then on.
+func (g *Gossip) createList(probeTimeout time.Duration) error {
 	t := g.opts.Timing
 	advertise := parsed(g.Address())
 	c := memberlist.DefaultLANConfig()
 	c.Name = g.opts.Self.ID
-	c.Transport = lentTransport{g.wire}
+	c.Transport = sharedTransport{g.transport}
 	c.AdvertiseAddr, c.AdvertisePort = advertise.Addr().String(), int(advertise.Port())
 	c.TCPTimeout = t.StreamTimeout
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = t.SuspicionMult, t.SuspicionMaxMult
@@ -108,7 +108,7 @@ func (g *Gossip) enter(probeTimeout time.Duration) error {
 	c.Keyring = g.keys
 	d := &delegate{gossip: g}
 	c.Delegate, c.Events, c.Conflict, c.Alive, c.Merge = d, d, d, d, d
-	g.membership.follow(d)
+	g.membership.reset(d)
 	list, err := memberlist.Create(c)
 	if err != nil {
 		return fmt.Errorf("start gossip on %s: %w", g.opts.Bind, err)
@@ -127,39 +127,39 @@ func (g *Gossip) work(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-g.wake:
-			g.takeMembership(time.Now())
+			g.applyMembership(time.Now())
 		case message := <-g.inbox:
 			g.inboxBytes.Add(-int64(len(message)))
 			// Who is alive decides whose word counts, so it goes first.
-			g.takeMembership(time.Now())
-			g.opts.OnPanic.Do(func() { g.takeMessage(message, time.Now()) })
+			g.applyMembership(time.Now())
+			g.opts.OnPanic.Do(func() { g.handleMessage(message, time.Now()) })
 		case <-tick.C:
-			g.keepUp(time.Now())
+			g.tick(time.Now())
 		}
-		g.callOut()
+		g.runEffects()
 	}
 }
 
-// keepUp does what is due: announcements, expiry, questions about gaps.
-func (g *Gossip) keepUp(now time.Time) {
+// tick does what is due: announcements, expiry, questions about gaps.
+func (g *Gossip) tick(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	refresh := g.opts.Timing.RefreshInterval
-	if due := now.Sub(g.beatAt) >= refresh; due || g.dirty && now.Sub(g.beatAt) >= g.spacing() {
-		g.broadcast("b/"+g.self.ID, g.beat().append(newMessage(kindBeat, g.name)))
-		g.beatAt, g.dirty = now, false
+	if due := now.Sub(g.statusAt) >= refresh; due || g.dirty && now.Sub(g.statusAt) >= g.statusSpacing() {
+		g.broadcast("b/"+g.self.ID, g.nextStatus().append(newMessage(kindStatus, g.name)))
+		g.statusAt, g.dirty = now, false
 		if due {
 			g.repeatLoads()
 			g.forget(now)
 		}
 	}
 	g.announceLoads()
-	signs := now.Sub(g.signsAt) >= KeepaliveInterval
+	signs := now.Sub(g.keepaliveAt) >= KeepaliveInterval
 	if signs {
-		g.signsAt = now
+		g.keepaliveAt = now
 	}
 	for _, p := range g.peers {
-		g.watchPeer(p, now)
+		g.checkPeer(p, now)
 		if signs && p.edge.Status == federation.EdgeDead {
 			g.effects.signs = append(g.effects.signs, p.node())
 		}
@@ -171,22 +171,22 @@ func (g *Gossip) keepUp(now time.Time) {
 // memberlist, which waits for answers, has both dead.
 const KeepaliveInterval = 500 * time.Millisecond
 
-// spacing is the least time between two beats. Each beat is passed on by every
+// statusSpacing is the least time between two beats. Each beat is passed on by every
 // edge, so it grows with their number.
-func (g *Gossip) spacing() time.Duration {
+func (g *Gossip) statusSpacing() time.Duration {
 	return g.opts.Timing.GossipInterval * time.Duration(1+len(g.peers)/8)
 }
 
-// beat returns the next beat. Held under mu.
-func (g *Gossip) beat() *beat {
-	g.beatSeq++
+// nextStatus returns the next beat. Held under mu.
+func (g *Gossip) nextStatus() *statusMessage {
+	g.statusSeq++
 	return g.summary()
 }
 
-func (g *Gossip) summary() *beat {
-	return &beat{
+func (g *Gossip) summary() *statusMessage {
+	return &statusMessage{
 		origin:   g.own.origin,
-		seq:      g.beatSeq,
+		seq:      g.statusSeq,
 		revision: g.state.Revision,
 		clock:    g.state.Clock,
 		digest:   g.state.Digest,
@@ -204,7 +204,7 @@ func (g *Gossip) summary() *beat {
 
 // said reports whether a beat says what this edge would say now. How far the
 // registry lags changes all the time. Held under mu.
-func (g *Gossip) said(b *beat) bool {
+func (g *Gossip) said(b *statusMessage) bool {
 	now := *g.summary()
 	now.seq, now.lag = b.seq, b.lag
 	return now == *b
@@ -232,28 +232,28 @@ func (g *Gossip) forget(now time.Time) {
 // held so that two versions of one thing are queued in their order.
 func (g *Gossip) broadcast(name string, message []byte) {
 	if len(message) > maxPacket {
-		g.counters.queueFull.Add(1) // would wait for ever; it goes over TCP
+		g.stats.queueFull.Add(1) // would wait for ever; it goes over TCP
 		return
 	}
 	g.queue.QueueBroadcast(&broadcast{name: name, message: message})
 	if n := g.queue.NumQueued(); n > g.opts.QueueLimit {
 		g.queue.Prune(g.opts.QueueLimit)
-		g.counters.queueFull.Add(uint64(n - g.opts.QueueLimit))
+		g.stats.queueFull.Add(uint64(n - g.opts.QueueLimit))
 	}
 }
 
 // leave tells the others that this edge goes on purpose: each directly, since
 // memberlist does not show who left and who died, and then by its own way.
 func (g *Gossip) leave() {
-	g.entering.Lock()
-	defer g.entering.Unlock()
+	g.listMu.Lock()
+	defer g.listMu.Unlock()
 	list := g.list.Load()
 	deadline := time.NewTimer(g.opts.Timing.LeaveTimeout)
 	defer deadline.Stop()
 	started := time.Now()
 	g.mu.Lock()
 	g.leaving = true
-	message := g.beat().append(newMessage(kindBeat, g.name))
+	message := g.nextStatus().append(newMessage(kindStatus, g.name))
 	var nodes []*memberlist.Node
 	for _, p := range g.peers {
 		if p.alive() && len(nodes) < 32 {

@@ -19,13 +19,13 @@ import (
 // goroutine outlives Run by more than its last step, and what others send is screened.
 type transport struct {
 	*memberlist.NetTransport
-	screen   screen
-	packets  chan *memberlist.Packet
-	streams  chan net.Conn
-	limit    int
-	counters *counters
-	done     chan struct{}
-	wg       sync.WaitGroup
+	screen  screen
+	packets chan *memberlist.Packet
+	streams chan net.Conn
+	limit   int
+	stats   *counters
+	done    chan struct{}
+	wg      sync.WaitGroup
 
 	mu     sync.Mutex
 	open   map[*trackedConn]struct{} // mu; nil once closed
@@ -58,7 +58,7 @@ func listen(bind netip.AddrPort, keys *memberlist.Keyring, limit int, logger *lo
 		packets:      make(chan *memberlist.Packet),
 		streams:      make(chan net.Conn),
 		limit:        limit,
-		counters:     c,
+		stats:        c,
 		done:         make(chan struct{}),
 		open:         make(map[*trackedConn]struct{}),
 	}
@@ -73,7 +73,7 @@ func (t *transport) receive() {
 		select {
 		case packet := <-t.NetTransport.PacketCh():
 			if !t.screen.admits(packet.Buf, packet.Timestamp) {
-				t.counters.implausible.Add(1)
+				t.stats.implausible.Add(1)
 				continue
 			}
 			select {
@@ -93,7 +93,7 @@ func (t *transport) accept() {
 		case conn := <-t.NetTransport.StreamCh():
 			tracked := t.track(conn)
 			if tracked == nil {
-				t.counters.streamsFull.Add(1)
+				t.stats.streamsFull.Add(1)
 				_ = conn.Close() // nothing was read or written
 				continue
 			}
@@ -156,11 +156,11 @@ func (t *transport) Shutdown() error {
 	return err
 }
 
-// lentTransport stays open when the memberlist ends that it was lent to.
-type lentTransport struct{ memberlist.NodeAwareTransport }
+// sharedTransport stays open when the memberlist ends that it was lent to.
+type sharedTransport struct{ memberlist.NodeAwareTransport }
 
 // Shutdown does nothing.
-func (lentTransport) Shutdown() error { return nil }
+func (sharedTransport) Shutdown() error { return nil }
 
 // trackedConn tells its transport when it is closed.
 type trackedConn struct {
@@ -191,7 +191,7 @@ func (c *screenedConn) Read(b []byte) (int, error) {
 		var read bytes.Buffer
 		stream := io.LimitReader(c.Conn, maxStream)
 		if !c.transport.screen.admitsStream(io.TeeReader(stream, &read), time.Now()) {
-			c.transport.counters.implausible.Add(1)
+			c.transport.stats.implausible.Add(1)
 			return 0, errImplausible
 		}
 		c.admitted = io.MultiReader(&read, stream)

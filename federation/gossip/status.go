@@ -7,9 +7,9 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// beat is what an edge repeats of itself: its state, and a summary of the
+// statusMessage is what an edge repeats of itself: its state, and a summary of the
 // deviations it stands by, by which the others tell whether they have them all.
-type beat struct {
+type statusMessage struct {
 	origin
 	seq      uint64
 	revision int64
@@ -26,7 +26,7 @@ type beat struct {
 	stale    bool // that entry is out of date in Consul
 }
 
-func (b *beat) append(to []byte) []byte {
+func (b *statusMessage) append(to []byte) []byte {
 	to = appendOrigin(to, b.origin)
 	to = appendNumber(to, tagBeatSeq, b.seq)
 	to = appendNumber(to, tagBeatRevision, uint64(max(b.revision, 0)))
@@ -49,7 +49,7 @@ func (b *beat) append(to []byte) []byte {
 
 // state is what the edge says of its entry. Versions before the state existed say only
 // whether it is in service.
-func (b *beat) state() federation.EntryState {
+func (b *statusMessage) state() federation.EntryState {
 	switch {
 	case b.entry != federation.EntryUnknown:
 		return b.entry
@@ -60,7 +60,7 @@ func (b *beat) state() federation.EntryState {
 	}
 }
 
-func decodeBeat(body []byte) (b beat, err error) {
+func decodeBeat(body []byte) (b statusMessage, err error) {
 	err = eachField(body, func(f field) (err error) {
 		var n uint64
 		switch f.tag {

@@ -36,8 +36,8 @@ const (
 	maxRatio = 100
 )
 
-// leastLimit of incarnations holds while the machine's clock is not set.
-const leastLimit = 1 << 20
+// minIncarnationLimit of incarnations holds while the machine's clock is not set.
+const minIncarnationLimit = 1 << 20
 
 // screen rejects packets and streams before memberlist reads them if they are compressed so
 // that unpacking costs far more than sending, or have an implausible incarnation number.
@@ -71,7 +71,7 @@ type (
 // memberlist to reject.
 func (s *screen) admits(packet []byte, now time.Time) bool {
 	if s.keys != nil {
-		packet = s.open(packet, nil)
+		packet = s.decrypt(packet, nil)
 	}
 	if len(packet) >= 5 && packet[0] == messageCRC {
 		packet = packet[5:]
@@ -82,7 +82,7 @@ func (s *screen) admits(packet []byte, now time.Time) bool {
 			return false
 		}
 	}
-	return s.admitsMessage(packet, limit(now))
+	return s.admitsMessage(packet, incarnationLimit(now))
 }
 
 // unpack returns the message in a compressed one, nil if it cannot be read. It fits if it
@@ -101,8 +101,8 @@ func (s *screen) unpack(decoder *codec.Decoder, most int) (message []byte, fits 
 	return message, len(message) <= most
 }
 
-// limit is the highest number that is plausible.
-func limit(now time.Time) uint64 { return uint64(max(now.Unix(), leastLimit)) }
+// incarnationLimit is the highest number that is plausible.
+func incarnationLimit(now time.Time) uint64 { return uint64(max(now.Unix(), minIncarnationLimit)) }
 
 func (s *screen) admitsMessage(message []byte, limit uint64) bool {
 	if len(message) == 0 {
@@ -148,7 +148,7 @@ func (s *screen) admitsStream(r io.Reader, now time.Time) bool {
 		if err != nil {
 			return true
 		}
-		stream = bufio.NewReader(bytes.NewReader(s.open(sealed, header)))
+		stream = bufio.NewReader(bytes.NewReader(s.decrypt(sealed, header)))
 	}
 	kind, _ := stream.ReadByte()
 	if kind == messageCompress {
@@ -172,17 +172,17 @@ func (s *screen) admitsStream(r io.Reader, now time.Time) bool {
 		if decoder.Decode(&m) != nil {
 			return true
 		}
-		if uint64(m.Incarnation) > limit(now) {
+		if uint64(m.Incarnation) > incarnationLimit(now) {
 			return false
 		}
 	}
 	return true
 }
 
-// open decrypts a message, which is a version, a nonce of 12 bytes and what AES-GCM
+// decrypt decrypts a message, which is a version, a nonce of 12 bytes and what AES-GCM
 // sealed, and checks data, which was sealed with it in cleartext. It returns nil when no key
 // fits. Version 0 has padding at the end, which does no harm.
-func (s *screen) open(packet, data []byte) []byte {
+func (s *screen) decrypt(packet, data []byte) []byte {
 	const version, nonce = 1, 12
 	if len(packet) < version+nonce || packet[0] > 1 {
 		return nil

@@ -53,14 +53,14 @@ func TestStrangersTakeNoPlace(t *testing.T) {
 	for _, c := range []struct {
 		only  bool
 		limit int
-	}{{true, maxWaiting}, {false, maxStrangers}} {
+	}{{true, maxUnregisteredExclusive}, {false, maxUnregistered}} {
 		g, err := New(Options{Self: federation.Edge{ID: "e0", Incarnation: 1}, Bind: "127.0.0.1:0"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		g.SetJoinAddresses(map[string]string{"e1": "127.0.0.1:1"}, c.only)
 		d := &delegate{gossip: g}
-		g.membership.follow(d)
+		g.membership.reset(d)
 		join := func(id string) error {
 			node := &memberlist.Node{Name: id, Addr: []byte{127, 0, 0, 1}, Port: 1, Meta: encodeMeta("grayfed", &federation.Edge{ID: id, Incarnation: 1})}
 			if err := d.NotifyAlive(node); err != nil {

@@ -7,14 +7,14 @@ import "maps"
 // an edge may be met before it is registered. So edges that somebody made up
 // take no place of others, and hardly slow down the search for the dead.
 const (
-	maxStrangers = 64
-	maxWaiting   = 8
+	maxUnregistered          = 64
+	maxUnregisteredExclusive = 8
 )
 
-// known are the edges that the registry knows. It is never changed.
-type known struct {
+// registeredEdges are the edges that the registry knows. It is never changed.
+type registeredEdges struct {
 	addresses map[string]string // of gossip, by edge id
-	only      bool
+	exclusive bool
 }
 
 // SetJoinAddresses gives the gossip addresses of the edges in the registry, by id. Those
@@ -23,30 +23,30 @@ type known struct {
 // Without only, every edge counts that was not refused before.
 // The map must not be changed afterwards.
 func (g *Gossip) SetJoinAddresses(addresses map[string]string, only bool) {
-	before := g.known.Load()
-	if before.only == only && maps.Equal(before.addresses, addresses) {
+	before := g.registered.Load()
+	if before.exclusive == only && maps.Equal(before.addresses, addresses) {
 		return
 	}
-	g.known.Store(&known{addresses: addresses, only: only})
+	g.registered.Store(&registeredEdges{addresses: addresses, exclusive: only})
 	signal(g.wake)
-	signal(g.kick)
+	signal(g.rejoinNow)
 }
 
-// counts reports whether what an edge says is taken. One that the registry did not know
+// accepts reports whether what an edge says is taken. One that the registry did not know
 // while it answered stays out until it is registered. Held under mu, and only by Run.
-func (g *Gossip) counts(id string) bool {
-	if _, registered := g.judged.addresses[id]; registered {
-		delete(g.refused, id)
+func (g *Gossip) accepts(id string) bool {
+	if _, registered := g.applied.addresses[id]; registered {
+		delete(g.rejected, id)
 		return true
 	}
-	if g.judged.only && len(g.refused) < maxStrangers {
-		g.refused[id] = true
+	if g.applied.exclusive && len(g.rejected) < maxUnregistered {
+		g.rejected[id] = true
 	}
-	return !g.judged.only && !g.refused[id]
+	return !g.applied.exclusive && !g.rejected[id]
 }
 
 // admits reports whether membership may take an edge in beside its members.
-func (k *known) admits(id string, members map[string]change) bool {
+func (k *registeredEdges) admits(id string, members map[string]memberChange) bool {
 	if _, registered := k.addresses[id]; registered {
 		return true
 	}
@@ -59,8 +59,8 @@ func (k *known) admits(id string, members map[string]change) bool {
 			strangers++
 		}
 	}
-	if k.only {
-		return strangers < maxWaiting
+	if k.exclusive {
+		return strangers < maxUnregisteredExclusive
 	}
-	return strangers < maxStrangers
+	return strangers < maxUnregistered
 }
