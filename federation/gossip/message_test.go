@@ -38,7 +38,7 @@ func samples() map[string][]byte {
 	leaving := b
 	leaving.leaving, leaving.share, leaving.entry = true, 0, federation.EntryLeaving
 	return map[string][]byte{
-		"beat":      b.append(newMessage(kindStatus, name)),
+		"status":    b.append(newMessage(kindStatus, name)),
 		"leaving":   leaving.append(newMessage(kindStatus, name)),
 		"delta":     d.append(newMessage(kindDelta, name)),
 		"set":       s.append(newMessage(kindSet, name)),
@@ -52,7 +52,7 @@ func samples() map[string][]byte {
 
 func TestMessagesComeBackAsTheyWere(t *testing.T) {
 	body := func(name string) []byte { return samples()[name][headerLength:] }
-	b, err := decodeBeat(body("beat"))
+	b, err := decodeBeat(body("status"))
 	if err != nil || b.revision != 42 || b.clock != 17 || b.digest != "abcd" || b.config != "c0ffee" ||
 		b.lag != 5*time.Millisecond || b.version != 9 || b.count != 2 || b.hash != 1<<63 || b.leaving || b.share != 35 || b.entry != federation.EntryInService || !b.stale || b.origin != testOrigin || b.seq != 3 {
 		t.Errorf("beat %+v, %v", b, err)
@@ -75,12 +75,7 @@ func TestMessagesComeBackAsTheyWere(t *testing.T) {
 	if key, err := decodeKey(body("heartbeat")); err != nil || key != subject {
 		t.Errorf("heartbeat %v, %v", key, err)
 	}
-	edge := federation.Edge{
-		ID: "e1", Incarnation: 7, Data: "10.0.0.1:8081", Admin: "https://10.0.0.1:9081", Peer: "10.0.0.1:7443",
-		Locality: federation.Locality{Cluster: "c", Zone: "az1", Region: "east"},
-		DNSEntry: federation.DNSEntry{Role: "standby", Port: 443, Weight: 50, TLS: true, Addresses: federation.AddressesOf(
-			[]netip.Addr{netip.MustParseAddr("203.0.113.5"), netip.MustParseAddr("2001:db8::5")})},
-	}
+	edge := testEdge()
 	if got, name, err := decodeMeta(encodeMeta("grayfed", &edge)); err != nil || name != "grayfed" || got != edge {
 		t.Errorf("meta %+v of %s, %v", got, name, err)
 	}
@@ -129,7 +124,7 @@ func TestUnknownFieldsAreSkippedAndKept(t *testing.T) {
 	if !bytes.Equal(got.record.raw, r.raw) || got.record.sum() != r.sum() {
 		t.Error("the unknown field of a record was lost")
 	}
-	b, err := decodeBeat(appendText(samples()["beat"][headerLength:], 97, "later"))
+	b, err := decodeBeat(appendText(samples()["status"][headerLength:], 97, "later"))
 	if err != nil || b.seq != 3 {
 		t.Errorf("beat %+v, %v", b, err)
 	}
@@ -241,7 +236,7 @@ func FuzzMessage(f *testing.F) {
 		g := offline(t)
 		now := time.Now()
 		g.handleMessage(samples()["delta"], now)
-		g.handleMessage(samples()["beat"], now)
+		g.handleMessage(samples()["status"], now)
 		before, held := g.Edges(), g.peers["e1"].deviations.asSet(now)
 		dropped := func() uint64 {
 			s := g.Stats()
@@ -274,4 +269,13 @@ func FuzzMeta(f *testing.F) {
 			t.Errorf("decoded %+v", edge)
 		}
 	})
+}
+
+func testEdge() federation.Edge {
+	return federation.Edge{
+		ID: "e1", Incarnation: 7, Data: "10.0.0.1:8081", Admin: "https://10.0.0.1:9081", Peer: "10.0.0.1:7443",
+		Locality: federation.Locality{Cluster: "c", Zone: "az1", Region: "east"},
+		DNSEntry: federation.DNSEntry{Role: "standby", Port: 443, Weight: 50, TLS: true, Addresses: federation.AddressesOf(
+			[]netip.Addr{netip.MustParseAddr("203.0.113.5"), netip.MustParseAddr("2001:db8::5")})},
+	}
 }
