@@ -26,9 +26,9 @@ func TestForgedMemberIsNotAnswered(t *testing.T) {
 	})
 
 	forge(t, "az9", "203.0.113.66", one)
-	ignored := one.edge.gossip.Stats().Unknown
+	ignored := one.edge.gossip.Stats().Unknown.Load()
 	eventually(t, "what it says is ignored", func() error {
-		if now := one.edge.gossip.Stats().Unknown; now < ignored+3 {
+		if now := one.edge.gossip.Stats().Unknown.Load(); now < ignored+3 {
 			return errors.New("it has hardly said anything")
 		}
 		return nil
@@ -50,9 +50,9 @@ func TestForgedMemberIsNotAnswered(t *testing.T) {
 	forge(t, "az8", "203.0.113.67", one)
 	withNew := map[string]int{"203.0.113.1": 50, "203.0.113.67": federation.MaxWeight}
 	eventually(t, "without etcd, a new edge counts by gossip", one.answers(withNew))
-	ignored = one.edge.gossip.Stats().Unknown
+	ignored = one.edge.gossip.Stats().Unknown.Load()
 	eventually(t, "what the refused edge says is still ignored", func() error {
-		if now := one.edge.gossip.Stats().Unknown; now < ignored+3 {
+		if now := one.edge.gossip.Stats().Unknown.Load(); now < ignored+3 {
 			return errors.New("it counts, or has hardly said anything")
 		}
 		return nil

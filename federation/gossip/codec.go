@@ -1,20 +1,26 @@
 package gossip
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/fnv"
+	"math"
+	"slices"
+	"time"
 )
 
 // Every message is
 //
 //	schema (1 byte) | kind (1 byte) | hash of the federation's name (4 bytes) | fields
 //
-// and a field is a tag, a length (both unsigned varints) and that many bytes,
-// which hold text, an unsigned varint, or fields again. A reader skips tags it
-// does not know; what is passed on is passed on as the bytes that came, so
-// unknown fields survive an edge of an older version. Only a change that older
-// readers must not read at all takes a new schema.
+// A field is a tag, a length (both unsigned varints) and that many bytes, which hold text, an
+// unsigned varint, or more fields. Zero values are left out. Tags are never reused.
+//
+// A reader skips unknown tags and forwards a message as the bytes that it received, so new
+// fields survive an edge of an older version. A new schema is needed only for a change that
+// older edges must not read at all.
 
 const (
 	schema       = 1
@@ -42,17 +48,15 @@ const (
 	kindRejected
 )
 
-// nameHash is FNV-1a, 32 bits: it only tells federations apart that share a
-// network by mistake; the key is what keeps strangers out.
+// nameHash hashes a federation's name. The hash separates federations that share a network by
+// mistake. Only the key keeps attackers out.
 func nameHash(name string) uint32 {
-	h := uint32(2166136261)
-	for i := range len(name) {
-		h = (h ^ uint32(name[i])) * 16777619
-	}
-	return h
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(name)) // never fails
+	return h.Sum32()
 }
 
-// newMessage is a message that has only its header yet.
+// newMessage returns the header of a message.
 func newMessage(k kind, federation uint32) []byte {
 	b := []byte{schema, byte(k)}
 	return binary.BigEndian.AppendUint32(b, federation)
@@ -71,15 +75,6 @@ func readHeader(data []byte, federation uint32) (kind, []byte, error) {
 	return kind(data[1]), data[headerLength:], nil
 }
 
-func appendText(b []byte, tag uint64, text string) []byte {
-	if text == "" {
-		return b
-	}
-	b = binary.AppendUvarint(b, tag)
-	b = binary.AppendUvarint(b, uint64(len(text)))
-	return append(b, text...)
-}
-
 func appendNumber(b []byte, tag, v uint64) []byte {
 	if v == 0 {
 		return b
@@ -95,50 +90,161 @@ func appendBytes(b []byte, tag uint64, value []byte) []byte {
 	return append(b, value...)
 }
 
-// field is one decoded field; value aliases the message.
-type field struct {
-	tag   uint64
-	value []byte
+// payload is the body of a message, or a group of fields inside one.
+type payload interface {
+	// fields passes each field to c, in the order on the wire.
+	fields(c *coder)
+	// valid reports whether a decoded payload has its required fields and is consistent.
+	valid() bool
 }
 
-// eachField calls visit for every field of body, in order.
-func eachField(body []byte, visit func(field) error) error {
-	for len(body) > 0 {
+// payloadPointer lets generic functions create a T and use it as a payload.
+type payloadPointer[T any] interface {
+	*T
+	payload
+}
+
+// coder lets one list of fields serve for both directions. When it encodes, it appends every
+// field to data. When it decodes, it holds one field of data and stores it in the variable
+// with the same tag.
+type coder struct {
+	data     []byte
+	decoding bool
+	tag      uint64
+	value    []byte
+	err      error
+}
+
+// encode appends a payload to a message.
+func encode(to []byte, p payload) []byte {
+	c := coder{data: to}
+	p.fields(&c)
+	return c.data
+}
+
+// decode reads a payload. An error wraps errMalformed.
+func decode[T any, P payloadPointer[T]](body []byte) (p T, err error) {
+	c := coder{data: body, decoding: true}
+	for len(body) > 0 && c.err == nil {
 		tag, n := binary.Uvarint(body)
 		if n <= 0 {
-			return fmt.Errorf("%w: tag", errMalformed)
+			return p, fmt.Errorf("%w: tag", errMalformed)
 		}
 		body = body[n:]
 		length, n := binary.Uvarint(body)
 		if n <= 0 || length > uint64(len(body)-n) {
-			return fmt.Errorf("%w: length of field %d", errMalformed, tag)
+			return p, fmt.Errorf("%w: length of field %d", errMalformed, tag)
 		}
-		end := n + int(length)
-		if err := visit(field{tag: tag, value: body[n:end]}); err != nil {
-			return err
-		}
-		body = body[end:]
+		c.tag, c.value, body = tag, body[n:n+int(length)], body[n+int(length):]
+		P(&p).fields(&c)
 	}
-	return nil
+	if c.err == nil && !P(&p).valid() {
+		return p, fmt.Errorf("%w: %T is incomplete or inconsistent", errMalformed, p)
+	}
+	return p, c.err
 }
 
-func (f field) number() (uint64, error) {
-	v, n := binary.Uvarint(f.value)
-	if n <= 0 || n != len(f.value) {
-		return 0, fmt.Errorf("%w: number in field %d", errMalformed, f.tag)
-	}
-	return v, nil
+func (c *coder) fail(problem string) {
+	c.err = fmt.Errorf("%w: field %d %s", errMalformed, c.tag, problem)
 }
 
-// text returns printable ASCII of at most limit bytes.
-func (f field) text(limit int) (string, error) {
-	if len(f.value) > limit {
-		return "", fmt.Errorf("%w: field %d has %d bytes, allowed %d", errMalformed, f.tag, len(f.value), limit)
+// verbatim keeps a payload's bytes in raw when decoding, and appends raw when encoding. It
+// reports whether it appended them, in which case the caller skips its fields.
+func (c *coder) verbatim(raw *[]byte) bool {
+	switch {
+	case c.decoding && *raw == nil:
+		*raw = bytes.Clone(c.data)
+	case !c.decoding && *raw != nil:
+		c.data = append(c.data, *raw...)
+		return true
 	}
-	for _, c := range f.value {
-		if c < ' ' || c > '~' {
-			return "", fmt.Errorf("%w: field %d is not printable", errMalformed, f.tag)
+	return false
+}
+
+// textField is printable ASCII of at most limit bytes.
+func textField(c *coder, tag uint64, v *string, limit int) {
+	switch {
+	case !c.decoding && *v != "":
+		c.data = appendBytes(c.data, tag, []byte(*v))
+	case c.tag != tag:
+	case len(c.value) > limit || bytes.ContainsFunc(c.value, unprintable):
+		c.fail("is too long or not printable")
+	default:
+		*v = string(c.value)
+	}
+}
+
+func unprintable(c rune) bool { return c < ' ' || c > '~' }
+
+// printable makes a text fit for a textField.
+func printable(text string, limit int) string {
+	text = string(slices.DeleteFunc([]rune(text), unprintable))
+	return text[:min(len(text), limit)]
+}
+
+// numberField is a number from 0 to limit. A negative number is sent as 0.
+func numberField[T ~uint8 | ~uint16 | ~uint64 | ~int | ~int64](c *coder, tag uint64, v *T, limit T) {
+	if !c.decoding {
+		c.data = appendNumber(c.data, tag, uint64(max(*v, 0)))
+	} else if c.tag == tag {
+		number, n := binary.Uvarint(c.value)
+		if n <= 0 || n != len(c.value) || number > uint64(limit) {
+			c.fail("is not a number in its range")
 		}
+		*v = T(number)
 	}
-	return string(f.value), nil
+}
+
+func uint64Field(c *coder, tag uint64, v *uint64) { numberField(c, tag, v, math.MaxUint64) }
+
+// enumField ignores values above last, which a later version may send.
+func enumField[T ~uint8](c *coder, tag uint64, v *T, last T) {
+	n := uint64(*v)
+	if uint64Field(c, tag, &n); c.decoding && n <= uint64(last) {
+		*v = T(n)
+	}
+}
+
+func boolField(c *coder, tag uint64, v *bool) {
+	var n uint64
+	if *v {
+		n = 1
+	}
+	if uint64Field(c, tag, &n); c.decoding {
+		*v = n != 0
+	}
+}
+
+// durationField is a duration of at most ten years, in milliseconds.
+func durationField(c *coder, tag uint64, v *time.Duration) {
+	n := v.Milliseconds()
+	if numberField(c, tag, &n, (10 * 365 * 24 * time.Hour).Milliseconds()); c.decoding {
+		*v = time.Duration(n) * time.Millisecond
+	}
+}
+
+// nestedField is a payload inside another.
+func nestedField[T any, P payloadPointer[T]](c *coder, tag uint64, v P) {
+	if !c.decoding {
+		c.data = appendBytes(c.data, tag, encode(nil, v))
+	} else if c.tag == tag {
+		*v, c.err = decode[T, P](c.value)
+	}
+}
+
+// repeatedField is a list of at most limit payloads, each in a field with the same tag.
+func repeatedField[T any, P payloadPointer[T]](c *coder, tag uint64, list *[]T, limit int) {
+	switch {
+	case !c.decoding:
+		for i := range *list {
+			nestedField(c, tag, P(&(*list)[i]))
+		}
+	case c.tag != tag:
+	case len(*list) == limit:
+		c.fail("occurs too often")
+	default:
+		var v T
+		v, c.err = decode[T, P](c.value)
+		*list = append(*list, v)
+	}
 }

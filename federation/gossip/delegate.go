@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -12,8 +13,8 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// delegate is what memberlist calls, from many goroutines and with its own
-// locks held: each method copies, enqueues and returns.
+// delegate has memberlist's callbacks. memberlist calls them from many goroutines and with its
+// own locks held, so each only copies, enqueues and returns.
 type delegate struct {
 	gossip *Gossip
 }
@@ -26,25 +27,24 @@ var (
 	_ memberlist.MergeDelegate    = (*delegate)(nil)
 )
 
-// memberChange is what memberlist told of one node since Run looked last.
+// memberChange is what memberlist has reported about one node since Run last looked.
 type memberChange struct {
-	died  bool // it was gone, maybe only in between
-	alive bool // and is there now
+	died  bool // the node was gone, perhaps only briefly
+	alive bool // the node is alive now
 	edge  federation.Edge
 	addr  netip.AddrPort
 }
 
-// membership holds the changes of membership that Run has not seen yet: one a
-// node, so it is bounded by the nodes that NotifyAlive lets in, and nothing of
-// it is ever dropped.
+// membership holds the changes that Run has not applied yet. It keeps one per node, so
+// NotifyAlive bounds its size and no change is ever dropped.
 type membership struct {
 	mu      sync.Mutex
 	changes map[string]memberChange // mu
 	members map[string]memberChange // mu; the last change of each node that is alive
-	source  *delegate               // mu; of the memberlist that counts
+	source  *delegate               // mu; of the current memberlist
 }
 
-// reset forgets everything: from now on only what another memberlist tells counts.
+// reset forgets all members. From now on, only changes from d are accepted.
 func (m *membership) reset(d *delegate) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -70,8 +70,7 @@ func (m *membership) update(d *delegate, name string, apply func(*memberChange))
 	}
 }
 
-// take returns the changes since the last time; with all, every other member as
-// it is, too.
+// take returns the changes since the last call. With all, it adds the unchanged members.
 func (m *membership) take(all bool) map[string]memberChange {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,68 +89,54 @@ func (m *membership) take(all bool) map[string]memberChange {
 	return taken
 }
 
-// NodeMeta is what membership carries of this edge.
-func (d *delegate) NodeMeta(limit int) []byte {
-	meta := encodeMeta(d.gossip.opts.Federation, &d.gossip.opts.Self)
-	if len(meta) > limit {
-		return nil // New has refused it; memberlist would panic
-	}
-	return meta
+// NodeMeta returns this edge's metadata. New has checked that it fits.
+func (d *delegate) NodeMeta(int) []byte {
+	return encodeMeta(d.gossip.opts.Federation, &d.gossip.opts.Self)
 }
 
-// NotifyMsg takes a message of another edge.
+// MergeRemoteState receives the full state of another edge.
+func (d *delegate) MergeRemoteState(buf []byte, _ bool) { d.NotifyMsg(buf) }
+
+// NotifyMsg puts a message from another edge into the inbox.
 func (d *delegate) NotifyMsg(message []byte) {
-	d.enqueue(message)
-}
-
-// MergeRemoteState takes what another edge knows.
-func (d *delegate) MergeRemoteState(buf []byte, _ bool) {
-	d.enqueue(buf)
-}
-
-func (d *delegate) enqueue(message []byte) {
 	g := d.gossip
-	g.stats.received.Add(1)
+	g.stats.Received.Add(1)
 	if len(message) > maxMessage {
-		g.stats.malformed.Add(1)
+		g.stats.Malformed.Add(1)
 		return
 	}
 	size := int64(len(message))
-	if g.inboxBytes.Add(size) > maxInbox {
-		g.inboxBytes.Add(-size)
-		g.stats.inboxFull.Add(1)
-		return
+	if g.inboxBytes.Add(size) <= maxInbox {
+		select {
+		case g.inbox <- bytes.Clone(message):
+			return
+		default:
+		}
 	}
-	select {
-	case g.inbox <- append([]byte(nil), message...):
-	default:
-		g.inboxBytes.Add(-size)
-		g.stats.inboxFull.Add(1)
-	}
+	g.inboxBytes.Add(-size)
+	g.stats.InboxFull.Add(1)
 }
 
-// GetBroadcasts returns what is to be sent next.
+// GetBroadcasts returns the next messages to send.
 func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 	return d.gossip.queue.GetBroadcasts(overhead, limit)
 }
 
-// LocalState is all this edge knows, for another to merge.
+// LocalState returns this edge's full state, for another edge to merge.
 func (d *delegate) LocalState(bool) []byte { return d.gossip.localState(time.Now()) }
 
-// NotifyJoin is called when a node is alive that was not.
-func (d *delegate) NotifyJoin(node *memberlist.Node) { d.noteAlive(node) }
-
 // NotifyUpdate is called when a node's metadata changed: it was restarted.
-func (d *delegate) NotifyUpdate(node *memberlist.Node) { d.noteAlive(node) }
+func (d *delegate) NotifyUpdate(node *memberlist.Node) { d.NotifyJoin(node) }
 
-func (d *delegate) noteAlive(node *memberlist.Node) {
+// NotifyJoin is called when a node becomes alive.
+func (d *delegate) NotifyJoin(node *memberlist.Node) {
 	g := d.gossip
 	if node.Name == g.opts.Self.ID {
 		return
 	}
 	edge, _, err := g.readMeta(node)
 	if err != nil {
-		return // NotifyAlive has refused it
+		return // NotifyAlive has rejected the node
 	}
 	addr := addrOf(node)
 	g.membership.update(d, node.Name, func(c *memberChange) { c.alive, c.edge, c.addr = true, edge, addr })
@@ -172,12 +157,12 @@ func (d *delegate) NotifyLeave(node *memberlist.Node) {
 // NotifyConflict is called when an id is seen at a second address.
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	g := d.gossip
-	if g.stats.conflicts.Add(1)%64 == 1 { // it repeats as long as both live
-		g.log.Error("two edges have one id", "edge", existing.Name, "address", existing.Address(), "other", other.Address())
+	if g.stats.Conflicts.Add(1)%64 == 1 { // the conflict repeats as long as both edges run
+		g.log.Error("two edges have the same id; give each edge its own", "edge", existing.Name, "address", existing.Address(), "other_address", other.Address())
 	}
 	if existing.Name == g.opts.Self.ID {
-		// Maybe the other is this edge's dead predecessor at another
-		// address; meeting others again settles it once they know its death.
+		// The other node may be this edge's dead predecessor at another address. Joining again
+		// resolves the conflict once the peers know of its death.
 		g.conflictUntil.Store(time.Now().Add(conflictRetryTime).UnixNano())
 		signal(g.rejoinNow)
 	}
@@ -185,17 +170,17 @@ func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 
 var errFull = errors.New("too many edges")
 
-// NotifyAlive refuses nodes that are not edges of this federation.
+// NotifyAlive rejects nodes that are not edges of this federation.
 func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 	g := d.gossip
 	if err := g.checkNode(node); err != nil {
-		g.stats.refused.Add(1)
+		g.stats.RejectedEdges.Add(1)
 		return err
 	}
 	return nil
 }
 
-// NotifyMerge refuses to join a federation of another name.
+// NotifyMerge prevents joining a federation with another name.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	g := d.gossip
 	for _, node := range nodes {
@@ -203,15 +188,14 @@ func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 			continue
 		}
 		if err := g.checkNode(node); err != nil && !errors.Is(err, errFull) {
-			g.stats.refused.Add(1)
-			return fmt.Errorf("refuse to join: %w", err)
+			g.stats.RejectedEdges.Add(1)
+			return fmt.Errorf("join rejected: %w", err)
 		}
 	}
 	return nil
 }
 
-// readMeta decodes what membership carries of another edge. A panic over it
-// refuses the edge.
+// readMeta decodes a node's metadata. A panic counts as malformed metadata.
 func (g *Gossip) readMeta(node *memberlist.Node) (edge federation.Edge, name string, err error) {
 	err = errMalformed
 	g.opts.OnPanic.Do(func() { edge, name, err = decodeMeta(node.Meta) })
@@ -224,9 +208,9 @@ func (g *Gossip) checkNode(node *memberlist.Node) error {
 	case err != nil:
 		return fmt.Errorf("node %s: %w", federation.Quote(node.Name), err)
 	case name != g.opts.Federation:
-		return fmt.Errorf("edge %s is of federation %s, this is %s", federation.Quote(node.Name), federation.Quote(name), g.opts.Federation)
+		return fmt.Errorf("edge %s belongs to federation %s, not %s", federation.Quote(node.Name), federation.Quote(name), g.opts.Federation)
 	case edge.ID != node.Name:
-		return fmt.Errorf("node %s calls itself %s: %w", federation.Quote(node.Name), federation.Quote(edge.ID), errMalformed)
+		return fmt.Errorf("node %s has the id %s in its metadata: %w", federation.Quote(node.Name), federation.Quote(edge.ID), errMalformed)
 	}
 	if node.Name == g.opts.Self.ID {
 		return nil
@@ -242,6 +226,6 @@ func (g *Gossip) checkNode(node *memberlist.Node) error {
 }
 
 func addrOf(node *memberlist.Node) netip.AddrPort {
-	addr, _ := netip.AddrFromSlice(node.Addr) // the zero address is never dialled with success
+	addr, _ := netip.AddrFromSlice(node.Addr) // dialling the zero address fails
 	return netip.AddrPortFrom(addr.Unmap(), node.Port)
 }

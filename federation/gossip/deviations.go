@@ -7,22 +7,21 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// deviations are what one edge says of endpoints that are not well. The edge
-// numbers all changes of its deviations, so that any two versions of one
-// record, and a record and a whole set, have an order whatever way they came.
-// Merging is idempotent and commutative: see the property test.
+// deviations are one edge's records on endpoints that are not healthy. The edge numbers all
+// changes, so records and full sets can be ordered however they arrive. Merging is idempotent
+// and commutative: see the property test.
 type deviations struct {
 	origin
 	version   uint64 // the highest seen
-	floor     uint64 // changes up to here are in, by a whole set
+	floor     uint64 // a full set has covered all changes up to this version
 	held      map[federation.Key]heldRecord
-	count     uint64 // of held that are not withdrawn
-	hash      uint64 // sum over them
-	confirmed time.Time
+	count     uint64    // of the records that are not withdrawn
+	hash      uint64    // sum over the same records
+	confirmed time.Time // when the origin last confirmed all records; zero for this edge's own
 }
 
-// heldRecord is a record and when this edge got it. Withdrawn ones are kept for
-// a while, so that an older record that comes late does not revive.
+// heldRecord is a record and the time of its arrival. A withdrawal is kept for a while, so
+// that an older record that arrives late is ignored.
 type heldRecord struct {
 	record
 	received time.Time
@@ -30,14 +29,14 @@ type heldRecord struct {
 
 func (r *record) withdrawn() bool { return r.status == federation.HealthUnknown }
 
-// reset empties the deviations and binds them to another life of their edge.
+// reset empties the deviations for a new incarnation of their edge.
 func (d *deviations) reset(o origin) {
 	*d = deviations{origin: o, held: make(map[federation.Key]heldRecord)}
 }
 
-// put merges one change and reports whether it was news. full says that it was
-// refused because the observer has too many.
-func (d *deviations) put(r record, now time.Time) (news, full bool) {
+// put merges one change and reports whether it was new, or was rejected because the observer
+// has too many records.
+func (d *deviations) put(r record, now time.Time) (isNew, full bool) {
 	held, known := d.held[r.key]
 	if r.version <= d.floor || known && r.version <= held.version {
 		return false, false
@@ -62,10 +61,9 @@ func (d *deviations) store(r record, now time.Time) {
 	d.held[r.key] = heldRecord{record: r, received: now}
 }
 
-// replace merges a whole set, received now but as old as it says, and returns
-// what changed: records put, and withdrawn with the sequence number they had. Of
-// a copy that a third edge has, newer records are taken. What the origin says
-// itself also overrules records that it never made.
+// replace merges a full set and returns the changed records. Withdrawals keep the sequence
+// number of their record. From a third edge's copy, only newer records are accepted. A set
+// from the origin itself also overrules forged records.
 func (d *deviations) replace(s *set, copied bool, now time.Time) []record {
 	if s.version < d.floor || copied && s.version == d.floor {
 		return nil
@@ -100,7 +98,7 @@ func (d *deviations) replace(s *set, copied bool, now time.Time) []record {
 	return changed
 }
 
-// asSet returns the whole set, as old as it is now.
+// asSet returns all records that are not withdrawn, with their current age.
 func (d *deviations) asSet(now time.Time) set {
 	s := set{origin: d.origin, version: d.version, records: make([]record, 0, d.count)}
 	if !d.confirmed.IsZero() {
@@ -114,13 +112,13 @@ func (d *deviations) asSet(now time.Time) set {
 	return s
 }
 
-// matches reports whether this is the set that a beat summarises.
-func (d *deviations) matches(b *statusMessage) bool {
-	return d.count == b.count && d.hash == b.hash
+// matches reports whether these are the deviations that a status summarises.
+func (d *deviations) matches(s *statusMessage) bool {
+	return d.count == s.count && d.hash == s.hash
 }
 
-// expire drops what was not repeated since the deadline, and returns what was
-// dropped as withdrawals: it is unknown now.
+// expire drops the records that were not confirmed since the deadline, and returns a
+// withdrawal for each.
 func (d *deviations) expire(deadline time.Time) []record {
 	if d.confirmed.After(deadline) && len(d.held) == int(d.count) {
 		return nil
@@ -142,14 +140,13 @@ func (d *deviations) expire(deadline time.Time) []record {
 		delete(d.held, key)
 	}
 	if len(gone) > 0 {
-		// What was dropped may come again in the same versions, once its
-		// edge is heard again.
+		// The dropped records may return with the same versions once their edge is reachable.
 		d.floor, d.version = 0, 0
 	}
 	return gone
 }
 
-// health is the record as the catalog takes it.
+// health converts the record for the catalog.
 func (r *record) health(o origin, received time.Time) federation.HealthRecord {
 	return federation.HealthRecord{
 		Subject:     r.key,

@@ -118,20 +118,21 @@ func (f *forger) packet() []byte {
 	switch f.IntN(8) {
 	case 0, 1:
 		forged := statusMessage{
-			origin: o, seq: f.number(), revision: f.Int64N(1 << 62), clock: f.number(), version: f.number(), count: f.Uint64N(9), hash: f.Uint64(),
-			leaving: f.IntN(2) == 0, share: f.Uint64N(federation.MaxWeight),
-			entry: federation.EntryState(f.IntN(6)),
+			origin: o, seq: f.number(), version: f.number(), count: f.Uint64N(9), hash: f.Uint64(),
+			leaving: f.IntN(2) == 0, State: State{
+				Revision: f.Int64N(1 << 62), Clock: f.number(), DNSWeight: f.IntN(federation.MaxWeight), EntryState: federation.EntryState(f.IntN(6)),
+			},
 		}
-		b = append([]byte{8}, forged.append(newMessage(kindStatus, name))...)
+		b = append([]byte{8}, encode(newMessage(kindStatus, name), &forged)...)
 	case 2:
 		forged := delta{origin: o, record: testRecord(id, 1+f.number()>>1, federation.HealthStatus(f.IntN(4)))}
-		b = append([]byte{8}, forged.append(newMessage(kindDelta, name))...)
+		b = append([]byte{8}, encode(newMessage(kindDelta, name), &forged)...)
 	case 3:
 		forged := set{origin: o, version: f.number()>>1 + 2, records: []record{testRecord(id, 1, federation.Unhealthy)}}
-		b = append([]byte{8}, forged.append(newMessage(kindSet, name))...)
+		b = append([]byte{8}, encode(newMessage(kindSet, name), &forged)...)
 	case 4:
-		forged := loads{origin: o, seq: f.number(), entries: []load{{key: federation.Key{Service: "user-service", ID: id}, inFlight: f.Uint64N(99)}}}
-		b = append([]byte{8}, forged.append(newMessage(kindLoad, name))...)
+		forged := loads{origin: o, seq: f.number(), entries: []load{{key: federation.Key{Service: "user-service", ID: id}, inFlight: f.Int64N(99)}}}
+		b = append([]byte{8}, encode(newMessage(kindLoad, name), &forged)...)
 	case 5: // suspect, or dead; by itself: left
 		b = append([]byte{[]byte{3, 5}[f.IntN(2)]}, packed("Incarnation", uint32(f.number()), "Node", o.edge, "From", other)...)
 	case 6: // alive, in another life or another zone
@@ -229,7 +230,7 @@ func say(conn net.Conn, stream []byte) {
 	_ = conn.Close()
 }
 
-// An edge that somebody says goodbye for is alive again with its next beat, and that
+// An edge that somebody says goodbye for is alive again with its next status, and that
 // comes at once, above the forged one. A number that leaves no room above is not
 // taken.
 func TestForgedGoodbyeIsOverruled(t *testing.T) {
@@ -239,21 +240,21 @@ func TestForgedGoodbyeIsOverruled(t *testing.T) {
 	now := time.Now()
 	take := func(o origin, seq uint64, leaving bool) federation.EdgeStatus {
 		b := statusMessage{origin: o, seq: seq, leaving: leaving}
-		g.handleMessage(b.append(newMessage(kindStatus, g.name)), now)
+		g.handleMessage(encode(newMessage(kindStatus, g.name), &b), now)
 		g.runEffects()
 		if status := g.peers["e1"].edge.Status; told != status {
 			t.Errorf("it is %s, but others are told %s", status, told)
 		}
 		return told
 	}
-	if s := take(testOrigin, math.MaxUint64, true); s != federation.EdgeAlive || g.Stats().Implausible != 1 {
+	if s := take(testOrigin, math.MaxUint64, true); s != federation.EdgeAlive || g.Stats().Implausible.Load() != 1 {
 		t.Errorf("a goodbye with the highest number is taken: %s", s)
 	}
 	if s := take(testOrigin, 1000, true); s != federation.EdgeLeft {
 		t.Errorf("after a goodbye: %s", s)
 	}
 	if s := take(testOrigin, 999, false); s != federation.EdgeLeft {
-		t.Errorf("an older beat counts against a goodbye: %s", s)
+		t.Errorf("an older status counts against a goodbye: %s", s)
 	}
 	if s := take(testOrigin, 1001, false); s != federation.EdgeAlive {
 		t.Errorf("it speaks again: %s", s)
@@ -261,7 +262,7 @@ func TestForgedGoodbyeIsOverruled(t *testing.T) {
 	g.dirty = false
 	take(g.own.origin, 1000, true)
 	if next := g.nextStatus(); !g.dirty || next.seq != 1001 || next.leaving {
-		t.Errorf("after a goodbye in its own name, the next beat is %+v, due %v", next, g.dirty)
+		t.Errorf("after a goodbye in its own name, the next status is %+v, due %v", next, g.dirty)
 	}
 }
 
@@ -332,7 +333,7 @@ func TestForgeriesAreCorrected(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = conn.Close() }()
-			received := nodes[0].gossip.Stats().Received
+			received := nodes[0].gossip.Stats().Received.Load()
 			for i := range forgeries {
 				if i%500 == 0 {
 					time.Sleep(50 * time.Millisecond) // paces the sender: a socket's buffer holds a few thousand packets
@@ -353,7 +354,7 @@ func TestForgeriesAreCorrected(t *testing.T) {
 					push(t, to, streams.replay(f.Rand))
 				}
 			}
-			if now := nodes[0].gossip.Stats().Received; now < received+forgeries/100 {
+			if now := nodes[0].gossip.Stats().Received.Load(); now < received+forgeries/100 {
 				t.Errorf("only %d messages arrived", now-received)
 			}
 			eventually(t, "all is right again", func() bool { return wrong() == "" })

@@ -1,18 +1,16 @@
-// Package gossip carries between edges what may be lost and is soon repeated:
-// who is alive, what each edge says of its own state, which endpoints are not
-// well, and how much is in flight to endpoints with a limit.
+// Package gossip carries short-lived facts between edges: which edges are alive, each edge's
+// state, which endpoints are not healthy, and the requests in flight to endpoints with a
+// limit.
 //
-// Membership is SWIM, by memberlist. On top of it every edge broadcasts its
-// changes at once and, each refresh interval, a beat: its state and a summary
-// of the deviations that it stands by. A receiver whose set matches the summary
-// takes all of them for repeated; one whose set does not asks for the whole.
-// So a lost message of any kind costs one refresh interval at most, however
-// many deviations there are, and every queue may drop.
+// Membership is SWIM, by memberlist. An edge's records on endpoints that are not healthy are
+// called its deviations. It broadcasts each change of them at once. At each refresh interval
+// it also broadcasts a status message: its state and a hash of its deviations. A peer whose
+// copy has that hash considers all of it confirmed. A peer whose copy differs asks for the
+// full set. So a lost message costs about one refresh interval, however many deviations there
+// are, and every queue may drop messages.
 package gossip
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -27,76 +25,56 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// ErrNotAlive is wrapped by [Gossip.ForwardHeartbeat] when the edge is not
-// there to take it.
-var ErrNotAlive = errors.New("edge is not alive")
-
-// State is what this edge tells the others of itself.
-type State struct {
-	Revision  int64         // etcd revision applied
-	Clock     uint64        // Lamport time
-	Digest    string        // over its etcd-confirmed facts, at most 128 bytes
-	Config    string        // hash of its documents, at most 128 bytes
-	Lag       time.Duration // how long its registry view is behind
-	DNSWeight int           // weight of this edge's entry in DNS, at most federation.MaxWeight; 0: it is out of service
-	// EntryState is that entry's.
-	EntryState federation.EntryState
-	// ConsulStale says that this edge cannot keep its entry in Consul up to date.
-	ConsulStale bool
-}
-
-// Gossip is this edge's part in the conversation. Its methods are safe for
-// concurrent use, before, during and after Run; what is published before Run is
-// told as soon as others are met.
+// Gossip connects this edge to the others. Its methods are safe for concurrent use before,
+// during and after Run. What is published before Run is sent as soon as a peer joins.
 type Gossip struct {
 	opts  Options
 	name  uint32 // hash of the federation's name
 	log   *slog.Logger
-	stats counters
+	stats Stats
 
+	started       atomic.Bool
 	aliveOthers   atomic.Int64
-	conflictUntil atomic.Int64 // until then (Unix ns), another edge may have this edge's id
+	conflictUntil atomic.Int64 // Unix nanoseconds; until then, another edge may have this edge's id
 
 	keys      *memberlist.Keyring             // nil: cleartext; has its own lock
 	queue     memberlist.TransmitLimitedQueue // has its own lock
 	list      atomic.Pointer[memberlist.Memberlist]
 	transport memberlist.NodeAwareTransport // set before ready is closed
 
-	listMu       sync.Mutex   // held while list is replaced, and from leave on
+	listMu       sync.Mutex   // held while list is replaced, and during leave
 	probeTimeout atomic.Int64 // of list, in nanoseconds
 
-	ready     chan struct{} // closed once the sockets are open
-	wake      chan struct{} // 1-buffered: something for Run to look at
-	rejoinNow chan struct{} // 1-buffered: rejoin now
-	inbox     chan []byte
-
+	ready      chan struct{} // closed once the sockets are open
+	wake       chan struct{} // 1-buffered: membership or registered has changed
+	rejoinNow  chan struct{} // 1-buffered
+	inbox      chan []byte
 	inboxBytes atomic.Int64
 	outbox     chan directMessage
 
 	membership membership
 	registered atomic.Pointer[registeredEdges]
-	applied    *registeredEdges // what Run judged the members by last
+	applied    *registeredEdges // the value that Run last applied to the members
 
-	mu           sync.Mutex
-	self         federation.Edge         // mu; Gossip filled in once listening
-	state        State                   // mu
-	own          deviations              // mu
-	loads        map[federation.Key]load // mu; announced, 0 once
-	pending      map[federation.Key]load // mu; to be announced
-	loadSeq      uint64                  // mu
-	statusSeq    uint64                  // mu
-	dirty        bool                    // mu; a beat is due
-	statusAt     time.Time               // mu; last beat
-	keepaliveAt  time.Time               // mu; last signs of life
-	peers        map[string]*peer        // mu; by edge id
-	rejected     map[string]bool         // mu; edges that did not count while the registry answered
-	listReplaced time.Time               // mu; when list was replaced last
-	started      bool                    // mu
-	leaving      bool                    // mu
-	effects      effects                 // mu; what the handlers found, called out unlocked
+	mu           sync.Mutex      // guards the rest
+	self         federation.Edge // its Gossip address is final once the sockets are open
+	state        State
+	own          deviations
+	loads        map[federation.Key]load // announced; a load of 0 is announced once and removed
+	pending      map[federation.Key]load // to be announced
+	loadSeq      uint64
+	statusSeq    uint64
+	dirty        bool             // the status has changed since it was last broadcast
+	statusAt     time.Time        // when the status was last broadcast
+	keepaliveAt  time.Time        // when keepalives were last sent
+	peers        map[string]*peer // by edge id
+	rejected     map[string]bool  // edges that were not registered while the registry was available
+	listReplaced time.Time
+	leaving      bool
+	effects      effects
 }
 
-// New checks the options and returns a gossip that does nothing yet.
+// New checks the options and returns a Gossip. It opens no socket: Run does.
 func New(opts Options) (*Gossip, error) {
 	opts = opts.withDefaults()
 	if err := opts.validate(); err != nil {
@@ -130,27 +108,24 @@ func New(opts Options) (*Gossip, error) {
 	g.own.reset(origin{edge: opts.Self.ID, incarnation: opts.Self.Incarnation})
 	g.queue.RetransmitMult = 4
 	g.queue.NumNodes = g.members
-	if err := newMetrics(opts.Registerer, g); err != nil {
-		return nil, fmt.Errorf("register gossip metrics: %w", err)
-	}
+	g.registerMetrics(opts.Registerer)
 	return g, nil
 }
 
-// Ready is closed once the sockets are open.
+// Ready returns a channel that is closed once the sockets are open.
 func (g *Gossip) Ready() <-chan struct{} { return g.ready }
 
-// Address is the "address:port" that others reach this edge at; with port 0 it
-// is known once Ready is closed.
+// Address returns the "address:port" at which other edges reach this one. If the port was
+// configured as 0, it is known once Ready is closed.
 func (g *Gossip) Address() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.self.Gossip
 }
 
-// PublishHealth tells the others this edge's own evidence. Only deviations
-// (Unhealthy, Recovering) are sent and repeated; any other status withdraws
-// one that was sent. Records of one subject come in the order of their Seq; a
-// record that is not newer than the one published is ignored.
+// PublishHealth sends this edge's own health records to the other edges. Only deviations
+// (Unhealthy, Recovering) are sent; any other status withdraws an earlier deviation. A record
+// is ignored unless its Seq is higher than that of the last one published for its subject.
 func (g *Gossip) PublishHealth(records ...federation.HealthRecord) {
 	now := time.Now()
 	g.mu.Lock()
@@ -160,12 +135,9 @@ func (g *Gossip) PublishHealth(records ...federation.HealthRecord) {
 	g.mu.Unlock()
 }
 
-// publish is held under mu.
 func (g *Gossip) publish(h *federation.HealthRecord, now time.Time) {
-	r := record{key: h.Subject, seq: h.Seq, status: h.Status, percent: min(h.Percent, 100), reason: printable(h.Reason)}
-	switch h.Status {
-	case federation.Unhealthy, federation.Recovering:
-	default:
+	r := record{key: h.Subject, seq: h.Seq, status: h.Status, percent: min(h.Percent, 100), reason: printable(h.Reason, federation.MaxReason)}
+	if h.Status != federation.Unhealthy && h.Status != federation.Recovering {
 		r.status, r.percent, r.reason = federation.HealthUnknown, 0, ""
 	}
 	held, known := g.own.held[r.key]
@@ -173,167 +145,22 @@ func (g *Gossip) publish(h *federation.HealthRecord, now time.Time) {
 	case known && r.seq <= held.seq:
 		return
 	case r.withdrawn() && (!known || held.withdrawn()):
-		return // the others have nothing to forget
-	case checkKey(r.key) != nil:
-		return // a source of this edge alone: the others do not know it
+		return // nothing to withdraw
+	case !validKey(r.key):
+		return // an endpoint that only this edge knows
 	}
 	r.version = g.own.version + 1
-	r.encode()
+	r.raw = encode(nil, &r)
 	if _, full := g.own.put(r, now); full {
-		g.stats.recordsFull.Add(1) // comes again with its next change
+		g.stats.RecordsFull.Add(1) // the record is tried again when it next changes
 		return
 	}
 	d := delta{origin: g.own.origin, record: r}
-	g.broadcast(subjectName("h", d.edge, r.key), d.append(newMessage(kindDelta, g.name)))
+	g.broadcast(d.topic(), g.message(kindDelta, &d))
 	g.dirty = true
 }
 
-func printable(text string) string {
-	if len(text) > federation.MaxReason {
-		text = text[:federation.MaxReason]
-	}
-	return strings.Map(func(c rune) rune {
-		if c < ' ' || c > '~' {
-			return -1
-		}
-		return c
-	}, text)
-}
-
-// SetState says what this edge's next beat tells of it; a changed one goes out
-// with the next gossip interval.
-func (g *Gossip) SetState(s State) {
-	s.Digest, s.Config = clip(s.Digest), clip(s.Config)
-	s.DNSWeight = min(max(s.DNSWeight, 0), federation.MaxWeight)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.state == s {
-		return
-	}
-	// Lag alone drifts all the time; it goes with the next regular beat.
-	was := g.state
-	was.Lag = s.Lag
-	g.dirty = g.dirty || was != s
-	g.state = s
-	g.self.Revision, g.self.Clock, g.self.Digest, g.self.Config = s.Revision, s.Clock, s.Digest, s.Config
-	g.self.Lag, g.self.DNSWeight, g.self.EntryState = federation.Duration(s.Lag), s.DNSWeight, s.EntryState
-	g.self.ConsulStale = s.ConsulStale
-}
-
-func clip(text string) string {
-	text = strings.Map(func(c rune) rune {
-		if c < ' ' || c > '~' {
-			return -1
-		}
-		return c
-	}, text)
-	return text[:min(len(text), maxDigest)]
-}
-
-// PublishLoad tells the others how many requests this edge has in flight to an
-// endpoint. It is meant for endpoints outside this edge's zone that declare a
-// capacity, and for nothing else: it is what spillover decides on. Calls are
-// coalesced; only changes go out.
-func (g *Gossip) PublishLoad(key federation.Key, inFlight int64) {
-	if checkKey(key) != nil {
-		return
-	}
-	n := uint64(min(max(inFlight, 0), federation.MaxCapacity))
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	held, known := g.loads[key]
-	switch {
-	case known && held.inFlight == n, !known && n == 0:
-		return
-	case !known && len(g.loads) >= maxLoads:
-		g.stats.loadsFull.Add(1)
-		return
-	}
-	g.loads[key] = load{key: key, inFlight: n, seq: held.seq}
-	g.pending[key] = g.loads[key]
-}
-
-// ForwardHeartbeat passes a heartbeat on to the edge that owns the instance.
-// It blocks for at most the stream timeout; ctx is looked at before. An error
-// wraps [ErrNotAlive] when gossip does not see the edge alive.
-func (g *Gossip) ForwardHeartbeat(ctx context.Context, edgeID string, key federation.Key) error {
-	return g.sendKey(ctx, kindHeartbeat, edgeID, key)
-}
-
-// RelayHeartbeat gives a heartbeat to an edge that is to do with it what it does
-// with one of its own: keep it, forward it or adopt the instance. Else it is
-// like [Gossip.ForwardHeartbeat].
-func (g *Gossip) RelayHeartbeat(ctx context.Context, edgeID string, key federation.Key) error {
-	return g.sendKey(ctx, kindRelay, edgeID, key)
-}
-
-// ForwardRejectedHeartbeat tells the edge that owns an instance that a heartbeat of it was
-// refused here. Else it is like [Gossip.ForwardHeartbeat].
-func (g *Gossip) ForwardRejectedHeartbeat(ctx context.Context, edgeID string, key federation.Key) error {
-	return g.sendKey(ctx, kindRejected, edgeID, key)
-}
-
-func (g *Gossip) sendKey(ctx context.Context, k kind, edgeID string, key federation.Key) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if err := checkKey(key); err != nil {
-		return fmt.Errorf("forward heartbeat of %s: %w", key, err)
-	}
-	return g.send(edgeID, appendKey(newMessage(k, g.name), key))
-}
-
-// send sends a message to one edge over TCP. It blocks, so mu is not held.
-func (g *Gossip) send(edgeID string, message []byte) error {
-	g.mu.Lock()
-	p := g.peers[edgeID]
-	var node *memberlist.Node
-	if p != nil && p.alive() {
-		node = p.node()
-	}
-	g.mu.Unlock()
-	list := g.list.Load()
-	if node == nil || list == nil {
-		return fmt.Errorf("send to edge %s: %w", edgeID, ErrNotAlive)
-	}
-	if err := list.SendReliable(node, message); err != nil {
-		return fmt.Errorf("send to edge %s at %s: %w", edgeID, node.Address(), err)
-	}
-	return nil
-}
-
-// directMessage is a message to one edge that the work loop does not wait for.
-type directMessage struct {
-	edge    string
-	message []byte
-}
-
-// sendLater hands a message to the goroutine that may wait for TCP. When too
-// many wait it is dropped: who asked asks again.
-func (g *Gossip) sendLater(edge string, message []byte) {
-	select {
-	case g.outbox <- directMessage{edge: edge, message: message}:
-	default:
-		g.stats.queueFull.Add(1)
-	}
-}
-
-// deliver sends letters until ctx ends.
-func (g *Gossip) deliver(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case l := <-g.outbox:
-			if err := g.send(l.edge, l.message); err != nil {
-				g.log.Debug("message not delivered", "edge", l.edge, "error", err)
-			}
-		}
-	}
-}
-
-// Edges returns this edge and all others ever met and not yet forgotten,
-// sorted by id.
+// Edges returns this edge and all peers, sorted by id. Dead peers are kept for a day.
 func (g *Gossip) Edges() []federation.Edge {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -346,7 +173,7 @@ func (g *Gossip) Edges() []federation.Edge {
 	return edges
 }
 
-// Alive reports whether gossip sees the edge alive; this edge is.
+// Alive reports whether an edge is alive. This edge always is.
 func (g *Gossip) Alive(id string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -357,39 +184,30 @@ func (g *Gossip) Alive(id string) bool {
 	return p != nil && p.alive()
 }
 
-// LastSeen is when the edge was heard last, also while membership holds it for
-// dead: then it says so itself every [SignInterval], as long as its packets get
-// here. Zero: never.
+// LastSeen returns when the last status message of an edge arrived, or the zero time. An edge
+// that is considered dead is still seen every [KeepaliveInterval] if its packets arrive.
 func (g *Gossip) LastSeen(id string) time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := g.peers[id]; p != nil {
-		return p.heard.at
+		return p.seenAt
 	}
 	return time.Time{}
 }
 
-// members counts the edges alive, this one included. The queue asks it with its
-// lock held, so it takes none.
+// members counts the edges that are alive, including this one. It takes no lock, because the
+// queue calls it with its own lock held.
 func (g *Gossip) members() int { return 1 + int(g.aliveOthers.Load()) }
-
-// Stats returns what gossip has met since it started.
-func (g *Gossip) Stats() Stats {
-	s := g.stats.stats()
-	s.Queued = g.queue.NumQueued()
-	s.Members = g.members()
-	return s
-}
 
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // it is pending already
+	default: // already signalled
 	}
 }
 
-// parsed returns options that validate has parsed before.
+// parsed parses an address that Options.validate has checked.
 func parsed(address string) netip.AddrPort {
-	ap, _ := netip.ParseAddrPort(address) // checked by validate
+	ap, _ := netip.ParseAddrPort(address)
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }

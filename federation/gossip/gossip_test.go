@@ -73,8 +73,8 @@ func TestDeviationsAreRepeated(t *testing.T) {
 		if held := told[len(told)-1].Received.Sub(told[0].Received); held <= 2*ttl {
 			t.Errorf("repeated for %s only", held)
 		}
-		if s := to.Stats(); s.Syncs != 0 {
-			t.Errorf("%d whole sets were asked for, though nothing was lost", s.Syncs)
+		if s := to.Stats(); s.Syncs.Load() != 0 {
+			t.Errorf("%d whole sets were asked for, though nothing was lost", s.Syncs.Load())
 		}
 	})
 }
@@ -130,8 +130,8 @@ func TestPartitionHealsByItself(t *testing.T) {
 		}
 	}
 	for _, n := range nodes {
-		before := n.gossip.Stats().Rejoins
-		eventually(t, "many attempts in vain", func() bool { return n.gossip.Stats().Rejoins > before+30 })
+		before := n.gossip.Stats().Rejoins.Load()
+		eventually(t, "many attempts in vain", func() bool { return n.gossip.Stats().Rejoins.Load() > before+30 })
 	}
 	// Said while cut off; it must arrive after.
 	left[1].gossip.PublishHealth(unhealthy(subject, 7))
@@ -179,7 +179,7 @@ func TestImplausibleClockIsIgnored(t *testing.T) {
 	eventually(t, "plausible clock witnessed", func() bool { return clock.Now() == 500 })
 	n1.gossip.SetState(State{Clock: 1 << 60, Revision: 9})
 	eventually(t, "the rest is taken", func() bool { return n0.edge("e1").Revision == 9 })
-	if e := n0.edge("e1"); e.Clock != 500 || clock.Now() != 500 || n0.gossip.Stats().Implausible == 0 {
+	if e := n0.edge("e1"); e.Clock != 500 || clock.Now() != 500 || n0.gossip.Stats().Implausible.Load() == 0 {
 		t.Errorf("an implausible clock counts: %+v, clock %d", e, clock.Now())
 	}
 }
@@ -302,7 +302,7 @@ func TestTwoEdgesWithOneID(t *testing.T) {
 	n1 := startNode(t, "same", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
 	eventually(t, "first of its name", func() bool { return n0.gossip.Alive("same") })
 	startNode(t, "same", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
-	eventually(t, "conflict counted", func() bool { return n0.gossip.Stats().Conflicts > 0 })
+	eventually(t, "conflict counted", func() bool { return n0.gossip.Stats().Conflicts.Load() > 0 })
 	if e := n0.edge("same"); e.Gossip != n1.gossip.Address() {
 		t.Errorf("the living edge lost its id to %s", e.Gossip)
 	}
@@ -312,12 +312,12 @@ func TestWrongKeyIsRefused(t *testing.T) {
 	n0 := startNode(t, "e0", nil)
 	for name, keys := range map[string][][]byte{"wrong": {[]byte("ffffffffffffffff")}, "none": nil} {
 		stranger := startNode(t, name, func(o *Options) { o.Keys, o.Peers = keys, []string{n0.gossip.Address()} })
-		eventually(t, "tried more than once", func() bool { return stranger.gossip.Stats().Rejoins > 1 })
+		eventually(t, "tried more than once", func() bool { return stranger.gossip.Stats().Rejoins.Load() > 1 })
 		if n0.gossip.Alive(name) || stranger.gossip.Alive("e0") {
 			t.Errorf("key %s: met", name)
 		}
 	}
-	if n0.gossip.Stats().Rejected == 0 {
+	if n0.gossip.Stats().Rejected.Load() == 0 {
 		t.Error("rejected messages were not counted")
 	}
 }
@@ -347,7 +347,7 @@ func TestKeysAreReplaced(t *testing.T) {
 	late := startNode(t, "late", func(o *Options) { o.Keys, o.Peers = [][]byte{other}, []string{n0.gossip.Address()} })
 	eventually(t, "the new key is used by all", func() bool { return n1.gossip.Alive("late") && late.gossip.Alive("e1") })
 	old := startNode(t, "old", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
-	eventually(t, "tried more than once", func() bool { return old.gossip.Stats().Rejoins > 1 })
+	eventually(t, "tried more than once", func() bool { return old.gossip.Stats().Rejoins.Load() > 1 })
 	if n0.gossip.Alive("old") {
 		t.Error("the old key is still good")
 	}
@@ -356,7 +356,9 @@ func TestKeysAreReplaced(t *testing.T) {
 func TestAnotherFederationIsRefused(t *testing.T) {
 	n0 := startNode(t, "e0", nil)
 	n1 := startNode(t, "e1", func(o *Options) { o.Federation, o.Peers = "blue", []string{n0.gossip.Address()} })
-	eventually(t, "refused", func() bool { return n1.gossip.Stats().Refused > 0 && n0.gossip.Stats().Refused > 0 })
+	eventually(t, "refused", func() bool {
+		return n1.gossip.Stats().RejectedEdges.Load() > 0 && n0.gossip.Stats().RejectedEdges.Load() > 0
+	})
 	if n0.gossip.Alive("e1") || n1.gossip.Alive("e0") {
 		t.Error("edges of two federations met")
 	}
@@ -410,7 +412,7 @@ func TestLostDeltasAreMadeUpFor(t *testing.T) {
 		defer nodes[1].mu.Unlock()
 		return len(nodes[1].health) == count
 	})
-	if s := nodes[0].gossip.Stats(); s.QueueFull == 0 {
+	if s := nodes[0].gossip.Stats(); s.QueueFull.Load() == 0 {
 		t.Errorf("nothing was dropped, so nothing was proved: %+v", s)
 	}
 }
@@ -470,7 +472,7 @@ func TestKnownAddressesAreTried(t *testing.T) {
 // heard all the same; one that is silent is not.
 func TestOneWayEdgesAreHeard(t *testing.T) {
 	net := newNetwork()
-	// Regular beats, which memberlist sends the dead for a while, are seldom.
+	// Regular status messages, which memberlist sends the dead for a while, are seldom.
 	nodes := startCluster(t, 2, net, func(o *Options) { o.Timing.RefreshInterval = time.Hour })
 	net.cutOneWay(nodes[1].gossip.Address(), nodes[0].gossip.Address())
 	eventually(t, "both hold each other for dead", func() bool {

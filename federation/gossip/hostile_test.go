@@ -22,7 +22,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 			nodes := startCluster(t, 2, nil, func(o *Options) { o.Keys = keys })
 			nodes[1].gossip.PublishHealth(unhealthy(subject, 1))
 			eventually(t, "record known", func() bool { return nodes[0].record("e1", subject).Seq == 1 })
-			before := nodes[0].gossip.Stats()
+			before := nodes[0].gossip.Stats().Rejected.Load()
 			conn, err := net.Dial("udp", nodes[0].gossip.Address())
 			if err != nil {
 				t.Fatal(err)
@@ -50,7 +50,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 				_, _ = stream.Write(junk()) // it may have been closed on us
 				_ = stream.Close()
 			}
-			eventually(t, "counted", func() bool { return nodes[0].gossip.Stats().Rejected > before.Rejected+100 })
+			eventually(t, "counted", func() bool { return nodes[0].gossip.Stats().Rejected.Load() > before+100 })
 			// It still takes part, and knows what it knew.
 			nodes[1].gossip.SetState(State{Revision: 99})
 			eventually(t, "still in touch", func() bool { return nodes[0].edge("e1").Revision == 99 && nodes[1].gossip.Alive("e0") })
@@ -93,12 +93,12 @@ func TestBadMessagesOfAMember(t *testing.T) {
 	send([]byte{schema + 1, byte(kindStatus), 0, 0, 0, 0, 1, 1, 'x'})
 	send(newMessage(kindStatus, name+1))
 	send(newMessage(200, name))
-	send(forged.append(newMessage(kindDelta, name)))
-	send(stranger.append(newMessage(kindDelta, name)))
-	send(self.append(newMessage(kindDelta, name)))
+	send(encode(newMessage(kindDelta, name), &forged))
+	send(encode(newMessage(kindDelta, name), &stranger))
+	send(encode(newMessage(kindDelta, name), &self))
 	eventually(t, "all counted", func() bool {
 		s := nodes[0].gossip.Stats()
-		return s.Malformed == 2 && s.Unsupported == 2 && s.Foreign == 1 && s.Unknown >= 2 && s.Stale >= 1
+		return s.Malformed.Load() == 2 && s.Unsupported.Load() == 2 && s.Foreign.Load() == 1 && s.Unknown.Load() >= 2 && s.Stale.Load() >= 1
 	})
 	other := federation.Key{Service: "user-service", ID: "u9"}
 	for _, observer := range []string{"e0", "e1", "e2", "nobody"} {
@@ -120,7 +120,7 @@ func TestUnknownFieldsPassThrough(t *testing.T) {
 	list := nodes[1].gossip.list.Load()
 	for _, n := range list.Members() {
 		if n.Name == "e0" {
-			if err := list.SendReliable(n, d.append(newMessage(kindDelta, nodes[1].gossip.name))); err != nil {
+			if err := list.SendReliable(n, encode(newMessage(kindDelta, nodes[1].gossip.name), &d)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -143,7 +143,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		}
 		defer func() { _ = conn.Close() }() // says nothing
 	}
-	eventually(t, "more than the limit are closed", func() bool { return n0.gossip.Stats().StreamsFull == 6 })
+	eventually(t, "more than the limit are closed", func() bool { return n0.gossip.Stats().StreamsFull.Load() == 6 })
 }
 
 // Unpacking must not cost much more than what is received. Edges compress a message once and
@@ -159,10 +159,10 @@ func TestBombsAreRejected(t *testing.T) {
 			key:     federation.Key{Service: strings.Repeat("s", 128), ID: strings.Repeat("i", 122) + fmt.Sprintf("%06d", n)},
 			version: 1, seq: 1, status: federation.Unhealthy, reason: strings.Repeat("r", federation.MaxReason),
 		}
-		r.encode()
+		r.raw = encode(nil, &r)
 		same.records = append(same.records, r)
 	}
-	largest := append([]byte{8}, same.append(newMessage(kindSet, nameHash(defaultName)))...)
+	largest := append([]byte{8}, encode(newMessage(kindSet, nameHash(defaultName)), &same)...)
 	for _, c := range []struct {
 		what           string
 		message        []byte

@@ -12,7 +12,7 @@ import (
 
 // ErrKeyRequired is wrapped by the error of [New] when gossip would leave the
 // machine unencrypted.
-var ErrKeyRequired = errors.New("a key is required off loopback")
+var ErrKeyRequired = errors.New("a key is required for addresses other than loopback")
 
 // ReadKeys reads a key file; see [ParseKeys].
 func ReadKeys(path string) ([][]byte, error) {
@@ -27,11 +27,11 @@ func ReadKeys(path string) ([][]byte, error) {
 	return keys, nil
 }
 
-// SetKeys replaces the keys, with the meaning of Options.Keys, and reports whether they
-// differ from those before. Gossip that was started without keys cannot get any.
+// SetKeys replaces Options.Keys and reports whether they changed. It cannot turn encryption on
+// or off.
 func (g *Gossip) SetKeys(keys [][]byte) (changed bool, err error) {
 	if g.keys == nil || len(keys) == 0 {
-		return false, errors.New("gossip cannot begin or cease to be encrypted while it runs")
+		return false, errors.New("turning gossip encryption on or off requires a restart")
 	}
 	has := func(list [][]byte, key []byte) bool {
 		return slices.ContainsFunc(list, func(k []byte) bool { return bytes.Equal(k, key) })
@@ -56,7 +56,7 @@ func (g *Gossip) SetKeys(keys [][]byte) (changed bool, err error) {
 	return changed, err
 }
 
-// ParseKeys reads one key a line, in base64 or hexadecimal, of 16, 24 or 32
+// ParseKeys reads one key per line, in base64 or hexadecimal, of 16, 24 or 32
 // bytes (AES-128, -192, -256). Empty lines and those that begin with # are
 // skipped. The first key encrypts, all decrypt: to rotate, append the new key
 // everywhere, then move it to the front everywhere, then remove the old one.

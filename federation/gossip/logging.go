@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"strings"
@@ -9,15 +8,15 @@ import (
 	"time"
 )
 
-// logBurst is how many lines of memberlist are logged in a second; the rest is
-// counted. A stranger can make it write one line a packet.
+// logBurst is how many lines of memberlist are logged per second; the rest are counted. An
+// attacker can cause one line per packet.
 const logBurst = 20
 
-// logWriter turns memberlist's text lines into slog records, and counts those
-// that tell of a packet or stream that was thrown away.
+// logWriter turns memberlist's lines into slog records, and counts those that report a
+// discarded packet or stream.
 type logWriter struct {
 	log   *slog.Logger
-	stats *counters
+	stats *Stats
 
 	mu     sync.Mutex
 	second time.Time // mu
@@ -26,27 +25,18 @@ type logWriter struct {
 
 // Write is called with one line at a time by log.Logger.
 func (w *logWriter) Write(line []byte) (int, error) {
-	n := len(line)
-	line = bytes.TrimSpace(line)
-	level := slog.LevelDebug
-	for _, l := range []struct {
-		prefix string
-		level  slog.Level
-	}{
-		// What memberlist calls an error is nearly always what another
-		// machine did; it is a warning here.
-		{"[ERR]", slog.LevelWarn}, {"[ERROR]", slog.LevelWarn},
-		{"[WARN]", slog.LevelWarn}, {"[INFO]", slog.LevelInfo}, {"[DEBUG]", slog.LevelDebug},
-	} {
-		if rest, ok := bytes.CutPrefix(line, []byte(l.prefix)); ok {
-			line, level = rest, l.level
-			break
-		}
+	n, level := len(line), slog.LevelDebug
+	prefix, text, _ := strings.Cut(strings.TrimSpace(string(line)), " ")
+	switch prefix {
+	case "[ERR]", "[ERROR]", "[WARN]": // its errors are nearly always caused by another machine
+		level = slog.LevelWarn
+	case "[INFO]":
+		level = slog.LevelInfo
 	}
-	text := strings.TrimPrefix(string(bytes.TrimSpace(line)), "memberlist: ")
+	text = strings.TrimPrefix(text, "memberlist: ")
 	text, _, _ = strings.Cut(text, " meta:(") // what follows is hundreds of numbers
 	if level == slog.LevelWarn && rejects(text) {
-		w.stats.rejected.Add(1)
+		w.stats.Rejected.Add(1)
 	}
 	// memberlist closes its sockets before its loops have ended.
 	if strings.Contains(text, "use of closed network connection") {
@@ -56,21 +46,20 @@ func (w *logWriter) Write(line []byte) (int, error) {
 		return n, nil
 	}
 	if !w.admit(time.Now()) {
-		w.stats.logsDropped.Add(1)
+		w.stats.LogsDropped.Add(1)
 		return n, nil
 	}
 	w.log.Log(context.Background(), level, "membership", "text", text)
 	return n, nil
 }
 
-// rejects recognises memberlist's complaints about input; it offers no other
-// sign of them.
+// rejects reports whether a line is about invalid input. memberlist has no callback for that.
 func rejects(text string) bool {
 	if strings.Contains(text, errImplausible.Error()) {
-		return false // it is counted as such
+		return false // already counted as implausible
 	}
 	for _, part := range []string{
-		"Decrypt packet failed", "ailed to decode", "failed to receive", "failed to receive:",
+		"Decrypt packet failed", "ailed to decode", "failed to receive",
 		"not supported", "nvalid msgType", "missing message type", "invalid checksum",
 		"ailed to decompress", "unacceptable label", "too short", "Failed to read remote state",
 		"Failed to receive user message", "truncated",

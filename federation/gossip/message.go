@@ -2,249 +2,163 @@ package gossip
 
 import (
 	"fmt"
+	"hash/fnv"
+	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
 )
 
-// origin is who says something, in which of its lives.
+// origin is the edge that a message is from, and its incarnation.
 type origin struct {
 	edge        string
 	incarnation uint64
 }
 
-// state is what two edges exchange when they meet: all they know.
-type state struct {
-	beats []statusMessage
-	raws  [][]byte // of beats
-	sets  []set
+func (o *origin) fields(c *coder) {
+	textField(c, 1, &o.edge, federation.MaxNameLength)
+	uint64Field(c, 2, &o.incarnation)
 }
 
+func (o *origin) valid() bool { return federation.ValidName(o.edge) && o.incarnation != 0 }
+
+// instanceKey names an instance. It is the whole payload of a heartbeat.
+type instanceKey federation.Key
+
+func (k *instanceKey) fields(c *coder) {
+	textField(c, 1, &k.Service, federation.MaxNameLength)
+	textField(c, 2, &k.ID, federation.MaxNameLength)
+}
+
+func (k *instanceKey) valid() bool { return validKey(federation.Key(*k)) }
+
+func validKey(k federation.Key) bool {
+	return federation.ValidName(k.Service) && federation.ValidName(k.ID)
+}
+
+// record is one deviation or, with the status unknown, the withdrawal of one.
+type record struct {
+	key     federation.Key
+	version uint64 // orders all records of one origin
+	seq     uint64
+	status  federation.HealthStatus
+	percent uint8
+	reason  string
+	raw     []byte // as the origin encoded it; these bytes are hashed and forwarded
+}
+
+func (r *record) fields(c *coder) {
+	if c.verbatim(&r.raw) {
+		return
+	}
+	(*instanceKey)(&r.key).fields(c)
+	uint64Field(c, 3, &r.version)
+	uint64Field(c, 4, &r.seq)
+	enumField(c, 5, &r.status, federation.Unhealthy)
+	numberField(c, 6, &r.percent, 100)
+	textField(c, 7, &r.reason, federation.MaxReason)
+}
+
+func (r *record) valid() bool { return validKey(r.key) && r.version != 0 }
+
+// sum returns the record's part of its set's hash, which is the sum over all records. It is
+// FNV-1a, mixed so that sums do not cancel out.
+func (r *record) sum() uint64 {
+	hash := fnv.New64a()
+	_, _ = hash.Write(r.raw) // never fails
+	h := hash.Sum64()
+	h ^= h >> 33
+	h *= 0xff51afd7ed558ccd
+	h ^= h >> 33
+	h *= 0xc4ceb9fe1a85ec53
+	return h ^ h>>33
+}
+
+// delta is one change of an origin's deviations.
+type delta struct {
+	origin
+	record record
+}
+
+func (d *delta) fields(c *coder) {
+	d.origin.fields(c)
+	nestedField(c, 3, &d.record)
+}
+
+func (d *delta) valid() bool { return d.origin.valid() && d.record.version != 0 }
+
+func (d *delta) topic() string { return "health/" + d.edge + "/" + d.record.key.String() }
+
+// set is all deviations of an origin as of a version.
+type set struct {
+	origin
+	version uint64
+	age     time.Duration // since the origin last confirmed the set
+	records []record
+}
+
+func (s *set) fields(c *coder) {
+	s.origin.fields(c)
+	uint64Field(c, 3, &s.version)
+	durationField(c, 4, &s.age)
+	repeatedField(c, 5, &s.records, maxRecords)
+}
+
+func (s *set) valid() bool {
+	return s.origin.valid() && !slices.ContainsFunc(s.records, func(r record) bool { return r.version > s.version })
+}
+
+// syncRequest asks an edge for its set.
+type syncRequest struct {
+	origin
+	version uint64 // of the copy that the origin has
+}
+
+func (s *syncRequest) fields(c *coder) {
+	s.origin.fields(c)
+	uint64Field(c, 3, &s.version)
+}
+
+// fullState is all that an edge knows of itself and its peers. Two edges exchange it when one
+// joins the other, and at each push/pull interval.
+type fullState struct {
+	sets     []set
+	statuses []statusMessage
+}
+
+func (s *fullState) fields(c *coder) {
+	repeatedField(c, 2, &s.sets, 1+maxEdges)
+	repeatedField(c, 1, &s.statuses, 1+maxEdges)
+}
+
+func (*fullState) valid() bool { return true }
+
+// load is the number of requests that an edge has in flight to an endpoint.
 type load struct {
 	key      federation.Key
-	inFlight uint64
-	seq      uint64 // of the message that told it last
+	inFlight int64
+	seq      uint64    // of the message that last announced the load; not sent
+	received time.Time // of that message, for a peer's load; not sent
 }
 
+func (l *load) fields(c *coder) {
+	(*instanceKey)(&l.key).fields(c)
+	numberField(c, 3, &l.inFlight, federation.MaxCapacity)
+}
+
+func (l *load) valid() bool { return validKey(l.key) }
+
+// loads announces some of an origin's loads.
 type loads struct {
 	origin
 	seq     uint64
 	entries []load
 }
 
-// syncRequest asks an edge for all its deviations.
-type syncRequest struct {
-	origin
-	version uint64 // of those that the asking edge has
+func (l *loads) fields(c *coder) {
+	l.origin.fields(c)
+	uint64Field(c, 3, &l.seq)
+	repeatedField(c, 4, &l.entries, maxLoads)
 }
 
-// Tags. They are never used for anything else again.
-const (
-	tagEdge        = 1
-	tagIncarnation = 2
-
-	tagBeatSeq      = 3
-	tagBeatRevision = 4
-	tagBeatClock    = 5
-	tagBeatDigest   = 6
-	tagBeatConfig   = 7
-	tagBeatLag      = 8 // milliseconds
-	tagBeatVersion  = 9
-	tagBeatCount    = 10
-	tagBeatHash     = 11
-	tagBeatLeaving  = 12
-	tagBeatShare    = 13
-	tagBeatEntry    = 14
-	tagBeatStale    = 15
-
-	tagSyncVersion = 3
-
-	tagDeltaRecord = 3
-
-	tagSetVersion = 3
-	tagSetAge     = 4 // milliseconds
-	tagSetRecord  = 5
-
-	tagStateBeat = 1
-	tagStateSet  = 2
-
-	tagService = 1
-	tagID      = 2
-
-	tagRecordVersion = 3
-	tagRecordSeq     = 4
-	tagRecordStatus  = 5
-	tagRecordPercent = 6
-	tagRecordReason  = 7
-
-	tagLoadSeq      = 3
-	tagLoadEntry    = 4
-	tagLoadInFlight = 3
-
-	tagMetaFederation = 3
-	tagMetaCluster    = 4
-	tagMetaZone       = 5
-	tagMetaRegion     = 6
-	tagMetaData       = 7
-	tagMetaAdmin      = 8
-	tagMetaPeer       = 9
-	tagMetaEntry      = 10
-
-	tagEntryRole    = 1 // 1 primary, 2 standby
-	tagEntryPort    = 2
-	tagEntryWeight  = 3
-	tagEntryAddress = 4 // 4 or 16 bytes
-	tagEntryTLS     = 5
-)
-
-func appendOrigin(b []byte, o origin) []byte {
-	b = appendText(b, tagEdge, o.edge)
-	return appendNumber(b, tagIncarnation, o.incarnation)
-}
-
-// read takes the fields that every origin has; others are the caller's.
-func (o *origin) read(f field) (err error) {
-	switch f.tag {
-	case tagEdge:
-		o.edge, err = f.text(federation.MaxNameLength)
-	case tagIncarnation:
-		o.incarnation, err = f.number()
-	}
-	return err
-}
-
-func (o *origin) check() error {
-	if !federation.ValidName(o.edge) || o.incarnation == 0 {
-		return fmt.Errorf("%w: origin", errMalformed)
-	}
-	return nil
-}
-
-// milliseconds reads a span of at most ten years.
-func (f field) milliseconds() (time.Duration, error) {
-	n, err := f.number()
-	if err == nil && n > uint64(10*365*24*time.Hour/time.Millisecond) {
-		err = fmt.Errorf("%w: span in field %d", errMalformed, f.tag)
-	}
-	return time.Duration(n) * time.Millisecond, err
-}
-
-func decodeState(body []byte) (s state, err error) {
-	err = eachField(body, func(f field) error {
-		if len(s.beats)+len(s.sets) > 2*maxEdges {
-			return fmt.Errorf("%w: too many edges", errMalformed)
-		}
-		switch f.tag {
-		case tagStateBeat:
-			b, err := decodeBeat(f.value)
-			if err != nil {
-				return err
-			}
-			s.beats = append(s.beats, b)
-			s.raws = append(s.raws, f.value)
-		case tagStateSet:
-			v, err := decodeSet(f.value)
-			if err != nil {
-				return err
-			}
-			s.sets = append(s.sets, v)
-		}
-		return nil
-	})
-	return s, err
-}
-
-func (l *loads) append(to []byte) []byte {
-	to = appendOrigin(to, l.origin)
-	to = appendNumber(to, tagLoadSeq, l.seq)
-	for _, e := range l.entries {
-		to = appendBytes(to, tagLoadEntry, appendNumber(appendKey(nil, e.key), tagLoadInFlight, e.inFlight))
-	}
-	return to
-}
-
-func decodeLoads(body []byte) (l loads, err error) {
-	err = eachField(body, func(f field) (err error) {
-		switch f.tag {
-		case tagLoadSeq:
-			l.seq, err = f.number()
-		case tagLoadEntry:
-			if len(l.entries) == maxLoads {
-				return fmt.Errorf("%w: more than %d loads", errMalformed, maxLoads)
-			}
-			var e load
-			if e, err = decodeLoad(f.value); err == nil {
-				l.entries = append(l.entries, e)
-			}
-		default:
-			err = l.read(f)
-		}
-		return err
-	})
-	if err == nil {
-		err = l.check()
-	}
-	return l, err
-}
-
-func decodeLoad(body []byte) (e load, err error) {
-	err = eachField(body, func(f field) (err error) {
-		if f.tag != tagLoadInFlight {
-			return readKey(&e.key, f)
-		}
-		if e.inFlight, err = f.number(); e.inFlight > federation.MaxCapacity {
-			err = fmt.Errorf("%w: implausible load", errMalformed)
-		}
-		return err
-	})
-	if err == nil {
-		err = checkKey(e.key)
-	}
-	return e, err
-}
-
-func appendKey(b []byte, k federation.Key) []byte {
-	return appendText(appendText(b, tagService, k.Service), tagID, k.ID)
-}
-
-func readKey(k *federation.Key, f field) (err error) {
-	switch f.tag {
-	case tagService:
-		k.Service, err = f.text(federation.MaxNameLength)
-	case tagID:
-		k.ID, err = f.text(federation.MaxNameLength)
-	}
-	return err
-}
-
-func checkKey(k federation.Key) error {
-	if !federation.ValidName(k.Service) || !federation.ValidName(k.ID) {
-		return fmt.Errorf("%w: key", errMalformed)
-	}
-	return nil
-}
-
-func decodeKey(body []byte) (k federation.Key, err error) {
-	if err = eachField(body, func(f field) error { return readKey(&k, f) }); err == nil {
-		err = checkKey(k)
-	}
-	return k, err
-}
-
-func (s *syncRequest) append(to []byte) []byte {
-	return appendNumber(appendOrigin(to, s.origin), tagSyncVersion, s.version)
-}
-
-func decodeSyncRequest(body []byte) (s syncRequest, err error) {
-	err = eachField(body, func(f field) (err error) {
-		if f.tag == tagSyncVersion {
-			s.version, err = f.number()
-			return err
-		}
-		return s.read(f)
-	})
-	if err == nil {
-		err = s.check()
-	}
-	return s, err
-}
+func (l *loads) topic() string { return fmt.Sprintf("load/%s/%d", l.edge, l.seq) }

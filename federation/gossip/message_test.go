@@ -19,7 +19,7 @@ func testRecord(id string, version uint64, status federation.HealthStatus) recor
 		key: federation.Key{Service: "user-service", ID: id}, version: version, seq: version,
 		status: status, percent: 25, reason: "probe: failures in a row",
 	}
-	r.encode()
+	r.raw = encode(nil, &r)
 	return r
 }
 
@@ -27,52 +27,55 @@ func testRecord(id string, version uint64, status federation.HealthStatus) recor
 func samples() map[string][]byte {
 	name := nameHash(defaultName)
 	b := statusMessage{
-		origin: testOrigin, seq: 3, revision: 42, clock: 17, digest: "abcd", config: "c0ffee",
-		lag: 5 * time.Millisecond, version: 9, count: 2, hash: 1 << 63, share: 35, entry: federation.EntryInService, stale: true,
+		origin: testOrigin, seq: 3, version: 9, count: 2, hash: 1 << 63,
+		State: State{
+			Revision: 42, Clock: 17, Digest: "abcd", Config: "c0ffee", Lag: 5 * time.Millisecond,
+			DNSWeight: 35, EntryState: federation.EntryInService, ConsulStale: true,
+		},
 	}
 	r := testRecord("u1", 5, federation.Unhealthy)
 	s := set{origin: testOrigin, version: 9, age: time.Second, records: []record{r, testRecord("u2", 9, federation.Recovering)}}
 	l := loads{origin: testOrigin, seq: 4, entries: []load{{key: subject, inFlight: 12}, {key: federation.Key{Service: "s", ID: "i"}}}}
 	d := delta{origin: testOrigin, record: r}
-	state := appendBytes(appendBytes(newMessage(kindState, name), tagStateSet, s.append(nil)), tagStateBeat, b.append(nil))
+	state := encode(newMessage(kindState, name), &fullState{sets: []set{s}, statuses: []statusMessage{b}})
 	leaving := b
-	leaving.leaving, leaving.share, leaving.entry = true, 0, federation.EntryLeaving
+	leaving.leaving, leaving.DNSWeight, leaving.EntryState = true, 0, federation.EntryLeaving
 	return map[string][]byte{
-		"status":    b.append(newMessage(kindStatus, name)),
-		"leaving":   leaving.append(newMessage(kindStatus, name)),
-		"delta":     d.append(newMessage(kindDelta, name)),
-		"set":       s.append(newMessage(kindSet, name)),
+		"status":    encode(newMessage(kindStatus, name), &b),
+		"leaving":   encode(newMessage(kindStatus, name), &leaving),
+		"delta":     encode(newMessage(kindDelta, name), &d),
+		"set":       encode(newMessage(kindSet, name), &s),
 		"state":     state,
-		"load":      l.append(newMessage(kindLoad, name)),
-		"sync":      appendOrigin(newMessage(kindSyncRequest, name), testOrigin),
-		"heartbeat": appendKey(newMessage(kindHeartbeat, name), subject),
-		"relay":     appendKey(newMessage(kindRelay, name), subject),
+		"load":      encode(newMessage(kindLoad, name), &l),
+		"sync":      encode(newMessage(kindSyncRequest, name), &testOrigin),
+		"heartbeat": encode(newMessage(kindHeartbeat, name), (*instanceKey)(&subject)),
+		"relay":     encode(newMessage(kindRelay, name), (*instanceKey)(&subject)),
 	}
 }
 
 func TestMessagesComeBackAsTheyWere(t *testing.T) {
 	body := func(name string) []byte { return samples()[name][headerLength:] }
-	b, err := decodeBeat(body("status"))
-	if err != nil || b.revision != 42 || b.clock != 17 || b.digest != "abcd" || b.config != "c0ffee" ||
-		b.lag != 5*time.Millisecond || b.version != 9 || b.count != 2 || b.hash != 1<<63 || b.leaving || b.share != 35 || b.entry != federation.EntryInService || !b.stale || b.origin != testOrigin || b.seq != 3 {
-		t.Errorf("beat %+v, %v", b, err)
+	b, err := decode[statusMessage](body("status"))
+	if err != nil || b.Revision != 42 || b.Clock != 17 || b.Digest != "abcd" || b.Config != "c0ffee" ||
+		b.Lag != 5*time.Millisecond || b.version != 9 || b.count != 2 || b.hash != 1<<63 || b.leaving || b.DNSWeight != 35 || b.EntryState != federation.EntryInService || !b.ConsulStale || b.origin != testOrigin || b.seq != 3 {
+		t.Errorf("status %+v, %v", b, err)
 	}
-	if b, err := decodeBeat(body("leaving")); err != nil || !b.leaving || b.entry != federation.EntryLeaving {
+	if b, err := decode[statusMessage](body("leaving")); err != nil || !b.leaving || b.EntryState != federation.EntryLeaving {
 		t.Errorf("leaving %+v, %v", b, err)
 	}
-	d, err := decodeDelta(body("delta"))
+	d, err := decode[delta](body("delta"))
 	if want := testRecord("u1", 5, federation.Unhealthy); err != nil || !reflect.DeepEqual(d.record, want) {
 		t.Errorf("delta %+v, %v", d, err)
 	}
-	s, err := decodeSet(body("set"))
+	s, err := decode[set](body("set"))
 	if err != nil || s.version != 9 || s.age != time.Second || len(s.records) != 2 || s.records[1].status != federation.Recovering || s.records[1].percent != 25 {
 		t.Errorf("set %+v, %v", s, err)
 	}
-	l, err := decodeLoads(body("load"))
+	l, err := decode[loads](body("load"))
 	if err != nil || l.seq != 4 || len(l.entries) != 2 || l.entries[0] != (load{key: subject, inFlight: 12}) {
 		t.Errorf("loads %+v, %v", l, err)
 	}
-	if key, err := decodeKey(body("heartbeat")); err != nil || key != subject {
+	if key, err := decode[instanceKey](body("heartbeat")); err != nil || federation.Key(key) != subject {
 		t.Errorf("heartbeat %v, %v", key, err)
 	}
 	edge := testEdge()
@@ -116,23 +119,23 @@ func TestUnknownFieldsAreSkippedAndKept(t *testing.T) {
 	r := testRecord("u1", 5, federation.Unhealthy)
 	r.raw = appendText(r.raw, 99, "of a later version")
 	d := delta{origin: testOrigin, record: r}
-	body := appendText(d.append(nil), 98, "another")
-	got, err := decodeDelta(body)
+	body := appendText(encode(nil, &d), 98, "another")
+	got, err := decode[delta](body)
 	if err != nil || got.record.key != r.key || got.record.status != federation.Unhealthy {
 		t.Fatalf("delta %+v, %v", got, err)
 	}
 	if !bytes.Equal(got.record.raw, r.raw) || got.record.sum() != r.sum() {
 		t.Error("the unknown field of a record was lost")
 	}
-	b, err := decodeBeat(appendText(samples()["status"][headerLength:], 97, "later"))
+	b, err := decode[statusMessage](appendText(samples()["status"][headerLength:], 97, "later"))
 	if err != nil || b.seq != 3 {
-		t.Errorf("beat %+v, %v", b, err)
+		t.Errorf("status %+v, %v", b, err)
 	}
 }
 
 func TestUnknownStatusIsUnknown(t *testing.T) {
 	r := testRecord("u1", 5, 200)
-	if got, err := decodeRecord(r.raw); err != nil || got.status != federation.HealthUnknown {
+	if got, err := decode[record](r.raw); err != nil || got.status != federation.HealthUnknown {
 		t.Errorf("record %+v, %v", got, err)
 	}
 }
@@ -143,24 +146,24 @@ func TestMalformedMessages(t *testing.T) {
 	for i := range long {
 		long[i] = 'a'
 	}
-	origin := appendOrigin(nil, testOrigin)
+	origin := encode(nil, &testOrigin)
 	for what, body := range map[string][]byte{
-		"no origin":          appendNumber(nil, tagBeatSeq, 1),
+		"no origin":          appendNumber(nil, tagStatusSeq, 1),
 		"no sequence":        origin,
-		"empty edge":         appendNumber(appendNumber(nil, tagIncarnation, 1), tagBeatSeq, 1),
-		"ill-formed edge":    appendNumber(appendOrigin(nil, testOriginNamed("../etc")), tagBeatSeq, 1),
-		"long edge":          appendNumber(appendOrigin(nil, testOriginNamed(string(long))), tagBeatSeq, 1),
-		"number of 11 bytes": appendBytes(origin, tagBeatSeq, bytes.Repeat([]byte{0xff}, 11)),
-		"trailing in number": appendBytes(origin, tagBeatSeq, []byte{1, 1}),
-		"negative revision":  appendNumber(appendNumber(origin, tagBeatSeq, 1), tagBeatRevision, 1<<63),
-		"endless lag":        appendNumber(appendNumber(origin, tagBeatSeq, 1), tagBeatLag, 1<<62),
-		"control in digest":  appendText(appendNumber(origin, tagBeatSeq, 1), tagBeatDigest, "a\nb"),
-		"long digest":        appendText(appendNumber(origin, tagBeatSeq, 1), tagBeatDigest, string(long)),
+		"empty edge":         appendNumber(appendNumber(nil, tagIncarnation, 1), tagStatusSeq, 1),
+		"ill-formed edge":    appendNumber(encode(nil, testOriginNamed("../etc")), tagStatusSeq, 1),
+		"long edge":          appendNumber(encode(nil, testOriginNamed(string(long))), tagStatusSeq, 1),
+		"number of 11 bytes": appendBytes(origin, tagStatusSeq, bytes.Repeat([]byte{0xff}, 11)),
+		"trailing in number": appendBytes(origin, tagStatusSeq, []byte{1, 1}),
+		"negative revision":  appendNumber(appendNumber(origin, tagStatusSeq, 1), tagStatusRevision, 1<<63),
+		"endless lag":        appendNumber(appendNumber(origin, tagStatusSeq, 1), tagStatusLag, 1<<62),
+		"control in digest":  appendText(appendNumber(origin, tagStatusSeq, 1), tagStatusDigest, "a\nb"),
+		"long digest":        appendText(appendNumber(origin, tagStatusSeq, 1), tagStatusDigest, string(long)),
 		"length beyond end":  append(append([]byte(nil), origin...), 9, 0xff, 0xff, 0x03),
 		"tag cut":            append(append([]byte(nil), origin...), 0xff),
 	} {
-		if b, err := decodeBeat(body); !errors.Is(err, errMalformed) {
-			t.Errorf("%s: beat %+v, %v", what, b, err)
+		if b, err := decode[statusMessage](body); !errors.Is(err, errMalformed) {
+			t.Errorf("%s: status %+v, %v", what, b, err)
 		}
 	}
 	for what, r := range map[string]record{
@@ -171,13 +174,13 @@ func TestMalformedMessages(t *testing.T) {
 		"a terminal's control characters": {key: subject, version: 1, reason: "\x1b[2J"},
 		"a long reason":                   {key: subject, version: 1, reason: string(long[:federation.MaxReason+1])},
 	} {
-		r.encode()
-		if got, err := decodeRecord(r.raw); !errors.Is(err, errMalformed) {
+		r.raw = encode(nil, &r)
+		if got, err := decode[record](r.raw); !errors.Is(err, errMalformed) {
 			t.Errorf("%s: record %+v, %v", what, got, err)
 		}
 	}
 	above := set{origin: testOrigin, version: 1, records: []record{testRecord("u1", 2, federation.Unhealthy)}}
-	if _, err := decodeSet(above.append(nil)); !errors.Is(err, errMalformed) {
+	if _, err := decode[set](encode(nil, &above)); !errors.Is(err, errMalformed) {
 		t.Errorf("record above its set: %v", err)
 	}
 	for what, c := range map[string]struct {
@@ -194,7 +197,7 @@ func TestMalformedMessages(t *testing.T) {
 	}
 }
 
-func testOriginNamed(edge string) origin { return origin{edge: edge, incarnation: 1} }
+func testOriginNamed(edge string) *origin { return &origin{edge: edge, incarnation: 1} }
 
 // offline is a gossip that knows one edge and has not been run.
 func offline(t testing.TB) *Gossip {
@@ -240,7 +243,7 @@ func FuzzMessage(f *testing.F) {
 		before, held := g.Edges(), g.peers["e1"].deviations.asSet(now)
 		dropped := func() uint64 {
 			s := g.Stats()
-			return s.Malformed + s.Foreign + s.Unsupported + s.Implausible
+			return s.Malformed.Load() + s.Foreign.Load() + s.Unsupported.Load() + s.Implausible.Load()
 		}
 		was := dropped()
 		g.effects = effects{}

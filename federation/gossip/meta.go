@@ -2,58 +2,87 @@ package gossip
 
 import (
 	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/hashicorp/memberlist"
 
 	"github.com/grayfed/grayfed/federation"
 )
 
-// encodeMeta is what membership itself carries of an edge: what does not
-// change while it lives.
-func encodeMeta(name string, e *federation.Edge) []byte {
-	b := newMessage(kindMeta, nameHash(name))
-	b = appendOrigin(b, origin{edge: e.ID, incarnation: e.Incarnation})
-	b = appendText(b, tagMetaFederation, name)
-	b = appendText(b, tagMetaCluster, e.Cluster)
-	b = appendText(b, tagMetaZone, e.Zone)
-	b = appendText(b, tagMetaRegion, e.Region)
-	b = appendText(b, tagMetaData, e.Data)
-	b = appendEntry(b, &e.DNSEntry)
-	b = appendText(b, tagMetaAdmin, e.Admin)
-	return appendText(b, tagMetaPeer, e.Peer)
+// meta is the metadata of a memberlist node: the facts that do not change while an edge runs.
+type meta struct {
+	federation.Edge
+	federationName string
 }
 
-// decodeMeta returns the edge that a node says it is, and its federation. The
-// federation's hash is not checked, so that a foreign one can be named.
+func (m *meta) fields(c *coder) {
+	textField(c, 1, &m.ID, federation.MaxNameLength)
+	uint64Field(c, 2, &m.Incarnation)
+	textField(c, 3, &m.federationName, federation.MaxNameLength)
+	textField(c, 4, &m.Cluster, federation.MaxNameLength)
+	textField(c, 5, &m.Zone, federation.MaxNameLength)
+	textField(c, 6, &m.Region, federation.MaxNameLength)
+	textField(c, 7, &m.Data, memberlist.MetaMaxSize)
+	if c.decoding || m.DNSEntry.Role != "" {
+		nestedField(c, 10, (*dnsEntry)(&m.DNSEntry))
+	}
+	textField(c, 8, &m.Admin, memberlist.MetaMaxSize)
+	textField(c, 9, &m.Peer, memberlist.MetaMaxSize)
+}
+
+func (m *meta) valid() bool { return federation.ValidName(m.ID) && m.Incarnation != 0 }
+
+func encodeMeta(name string, e *federation.Edge) []byte {
+	return encode(newMessage(kindMeta, nameHash(name)), &meta{*e, name})
+}
+
+// decodeMeta returns the edge that a node claims to be, and the name of its federation. It
+// ignores the hash in the header, so that an error can name a foreign federation.
 func decodeMeta(data []byte) (e federation.Edge, name string, err error) {
 	if len(data) < headerLength || data[0] != schema || kind(data[1]) != kindMeta {
 		return e, "", fmt.Errorf("%w: node metadata", errMalformed)
 	}
-	var o origin
-	err = eachField(data[headerLength:], func(f field) (err error) {
-		switch f.tag {
-		case tagMetaFederation:
-			name, err = f.text(federation.MaxNameLength)
-		case tagMetaCluster:
-			e.Cluster, err = f.text(federation.MaxNameLength)
-		case tagMetaZone:
-			e.Zone, err = f.text(federation.MaxNameLength)
-		case tagMetaRegion:
-			e.Region, err = f.text(federation.MaxNameLength)
-		case tagMetaData:
-			e.Data, err = f.text(512)
-		case tagMetaAdmin:
-			e.Admin, err = f.text(512)
-		case tagMetaPeer:
-			e.Peer, err = f.text(512)
-		case tagMetaEntry:
-			e.DNSEntry, err = decodeEntry(f.value)
-		default:
-			err = o.read(f)
-		}
-		return err
-	})
-	if err == nil {
-		err = o.check()
+	m, err := decode[meta](data[headerLength:])
+	if m.DNSEntry.Role == "" { // a role of a later version, which this one could not handle correctly
+		m.DNSEntry = federation.DNSEntry{}
 	}
-	e.ID, e.Incarnation = o.edge, o.incarnation
-	return e, name, err
+	return m.Edge, m.federationName, err
+}
+
+type dnsEntry federation.DNSEntry
+
+func (e *dnsEntry) fields(c *coder) {
+	roles := []string{"", "primary", "standby"}
+	role := uint64(max(slices.Index(roles, e.Role), 0))
+	if uint64Field(c, 1, &role); role >= uint64(len(roles)) {
+		role = 0
+	}
+	e.Role = roles[role]
+	numberField(c, 2, &e.Port, math.MaxUint16)
+	numberField(c, 3, &e.Weight, federation.MaxWeight)
+	boolField(c, 5, &e.TLS)
+	addressesField(c, 4, &e.Addresses)
+}
+
+func (e *dnsEntry) valid() bool {
+	return e.Role == "" || e.Addresses[0].IsValid() && e.Port != 0 && e.Weight != 0
+}
+
+// addressesField is a list of IP addresses, each in a field of 4 or 16 bytes.
+func addressesField(c *coder, tag uint64, v *federation.Addresses) {
+	list := v.List()
+	if !c.decoding {
+		for _, address := range list {
+			c.data = appendBytes(c.data, tag, address.Unmap().AsSlice())
+		}
+	} else if c.tag == tag {
+		address, ok := netip.AddrFromSlice(c.value)
+		if !ok || len(list) == len(v) {
+			c.fail("is not an IP address, or occurs too often")
+			return
+		}
+		v[len(list)] = address.Unmap()
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"strconv"
@@ -18,76 +17,73 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// Bounds of what is kept on behalf of others. They are far above what a
-// federation of edges reaches, and keep a broken peer from filling the memory.
+// Limits and intervals. The limits are far above what a federation reaches, and keep a broken
+// peer from filling the memory.
 const (
 	maxEdges         = 1024     // edges known at once
 	maxRecords       = 20_000   // deviations of one observer
 	maxLoads         = 1024     // endpoints whose load one edge announces
 	maxMessage       = 8 << 20  // bytes of one message: the longest set of deviations fits
-	maxInbox         = 64 << 20 // bytes of messages not yet worked on
-	maxPacket        = 1280     // bytes of a broadcast: memberlist's packet of 1400 less its own
+	maxInbox         = 64 << 20 // bytes of messages not yet handled
+	maxPacket        = 1280     // bytes of a broadcast: memberlist's packet of 1400 minus its overhead
 	maxDigest        = 128      // bytes of a digest or a configuration hash
-	inboxSize        = 4096     // messages received and not yet worked on
+	inboxSize        = 4096     // messages received and not yet handled
 	defaultMaxJump   = 1 << 32  // ticks: a century at one registration a second
-	missedRefreshes  = 3        // then what an edge said counts no more
+	missedRefreshes  = 3        // after that, an edge's records expire
 	forgetDeadAfter  = 24 * time.Hour
 	defaultName      = "grayfed"
 	defaultQueue     = 4096
 	defaultStreams   = 128
 	measureAttempts  = 5
 	measureEvery     = 10 * time.Minute
-	rejoinGrace      = 5 * time.Second // for members that are alive, after the memberlist was replaced
+	rejoinGrace      = 5 * time.Second // for live peers to join again after the memberlist was replaced
 	syncRequestEvery = time.Second
-	echoAfter        = 500 * time.Millisecond // an edge's beats do not overtake each other by that much
+	echoAfter        = 500 * time.Millisecond // status messages are not reordered by that much
 )
 
 // RefreshInterval is the default of [Timing].RefreshInterval.
 const RefreshInterval = 2 * time.Second
 
-// Timing is how fast the federation notices. The zero value of a field means
-// its default. With the defaults a killed edge is known to all within 1.5 s:
-// at most one probe interval for a round that meets it, then a suspicion of
-// SuspicionMult probe intervals, stretched up to SuspicionMaxMult times while
-// nobody confirms it. (memberlist: suspicion.go, state.go.)
+// Timing sets how fast edges notice changes. A zero field means its default. With the
+// defaults, all edges know of a killed edge within 1.5 s: one probe interval until it is
+// probed, then a suspicion of SuspicionMult probe intervals, stretched up to SuspicionMaxMult
+// times while no other edge confirms it. (memberlist: suspicion.go, state.go.)
 type Timing struct {
-	// ProbeInterval is how often this edge probes one other. 200 ms.
+	// ProbeInterval is how often this edge probes one peer. Defaults to 200 ms.
 	ProbeInterval time.Duration
-	// ProbeTimeout is how long a probe waits before others are asked to
-	// probe too. Less than ProbeInterval. 100 ms. Both grow when the round trip to an
-	// edge takes longer than two thirds of it: the timeout to two round trips.
+	// ProbeTimeout is how long a probe waits before peers are asked to probe too. It must be
+	// less than ProbeInterval. Defaults to 100 ms. If a round trip takes over two thirds of
+	// it, it grows to two round trips, and ProbeInterval grows in proportion.
 	ProbeTimeout time.Duration
-	// SuspicionMult and SuspicionMaxMult scale the time a suspect has to
-	// answer. 3 and 2.
+	// SuspicionMult and SuspicionMaxMult scale the time that a suspect has to answer. They
+	// default to 3 and 2.
 	SuspicionMult, SuspicionMaxMult int
-	// GossipInterval is how often queued messages go out. 50 ms.
+	// GossipInterval is how often queued messages are sent. Defaults to 50 ms.
 	GossipInterval time.Duration
-	// PushPullInterval is how often the whole state is exchanged with one
-	// edge, over TCP. 10 s.
+	// PushPullInterval is how often the full state is exchanged with one peer, over TCP.
+	// Defaults to 10 s.
 	PushPullInterval time.Duration
-	// StreamTimeout bounds one exchange over TCP. 2 s.
+	// StreamTimeout bounds one exchange over TCP. Defaults to 2 s.
 	StreamTimeout time.Duration
-	// RefreshInterval is how often an edge repeats what it is and which
-	// deviations it stands by; after three missed ones they count no more.
-	// Defaults to [RefreshInterval].
+	// RefreshInterval is how often an edge broadcasts its status. After three missed ones, its
+	// records expire. Defaults to [RefreshInterval].
 	RefreshInterval time.Duration
 	// RejoinMin and RejoinMax bound the jittered pause between two attempts
-	// to reach the known edges that are not alive. 1 s and 5 s.
+	// to reach the known edges that are not alive. They default to 1 s and 5 s.
 	RejoinMin, RejoinMax time.Duration
-	// LeaveTimeout bounds the goodbye. 1 s.
+	// LeaveTimeout bounds the announcement of a shutdown. Defaults to 1 s.
 	LeaveTimeout time.Duration
 }
 
-// RecordTTL is how long a health record counts after it was received: three
-// missed refreshes. The catalog is given the same.
+// RecordTTL returns how long a health record is valid after its arrival: three missed
+// refreshes. The catalog needs the same value.
 func (t Timing) RecordTTL() time.Duration {
 	return missedRefreshes*t.withDefaults().RefreshInterval + t.withDefaults().RefreshInterval/2
 }
 
-// JoinWithin is how long it takes at most to meet an edge that lives and whose
-// address is known: the longest pause between two attempts, and the two
-// exchanges of one. It holds while names of peers resolve at once and no more
-// edges are away than are tried side by side.
+// JoinWithin returns the longest time to join a live edge with a known address: the longest
+// pause between two attempts plus the two exchanges of one attempt. It assumes that names
+// resolve at once, and that all absent edges can be tried in parallel.
 func (t Timing) JoinWithin() time.Duration {
 	t = t.withDefaults()
 	return t.RejoinMax + 2*t.StreamTimeout
@@ -109,49 +105,22 @@ func (t Timing) withDefaults() Timing {
 	return t
 }
 
-func (t Timing) validate() error {
-	var errs []error
-	between := func(name string, v, low, high time.Duration) {
-		if v < low || v > high {
-			errs = append(errs, fmt.Errorf("gossip timing: %s is %s, allowed %s to %s", name, v, low, high))
-		}
-	}
-	between("probe interval", t.ProbeInterval, 20*time.Millisecond, time.Minute)
-	between("probe timeout", t.ProbeTimeout, time.Millisecond, t.ProbeInterval-time.Millisecond)
-	between("gossip interval", t.GossipInterval, 5*time.Millisecond, 10*time.Second)
-	between("push/pull interval", t.PushPullInterval, 100*time.Millisecond, time.Hour)
-	between("stream timeout", t.StreamTimeout, 10*time.Millisecond, time.Minute)
-	between("refresh interval", t.RefreshInterval, t.GossipInterval, time.Hour)
-	between("rejoin minimum", t.RejoinMin, time.Millisecond, time.Hour)
-	between("rejoin maximum", t.RejoinMax, t.RejoinMin, time.Hour)
-	between("leave timeout", t.LeaveTimeout, time.Millisecond, time.Minute)
-	if t.SuspicionMult < 1 || t.SuspicionMult > 100 {
-		errs = append(errs, fmt.Errorf("gossip timing: suspicion multiplier is %d, allowed 1 to 100", t.SuspicionMult))
-	}
-	if t.SuspicionMaxMult < 1 || t.SuspicionMaxMult > 100 {
-		errs = append(errs, fmt.Errorf("gossip timing: suspicion maximum multiplier is %d, allowed 1 to 100", t.SuspicionMaxMult))
-	}
-	return errors.Join(errs...)
-}
-
-// Clock takes in the Lamport times that others announce. [federation.Clock]
-// is one.
+// Clock receives the Lamport times that peers announce. [federation.Clock] implements it.
 type Clock interface {
 	WitnessBounded(lamport, maxJump uint64) error
 }
 
-// Options configure a [Gossip]. The callbacks are called one at a time, from
-// the goroutine of Run, and hold up gossip while they run.
+// Options configure a [Gossip]. The callbacks are optional. Run calls them one at a time, and
+// gossip waits while they run.
 type Options struct {
-	// Federation is the name of the federation: edges of another are
-	// refused. "grayfed".
+	// Federation is the federation's name; edges with another are rejected. Defaults to
+	// "grayfed".
 	Federation string
 	// Self is this edge: id, locality, incarnation and addresses. The
 	// incarnation must grow with each start.
 	Self federation.Edge
-	// Bind is the "address:port" to listen on, over UDP and TCP; port 0
-	// lets the system choose. Advertise is what others are told to use;
-	// empty: Bind. Hosts are IP addresses.
+	// Bind is the "ip:port" to listen on, over UDP and TCP; port 0 lets the system choose.
+	// Advertise is the "ip:port" that peers connect to. It defaults to Bind.
 	Bind, Advertise string
 	// Keys encrypt gossip: 16, 24 or 32 bytes each. The first encrypts, all
 	// decrypt. Without one, only loopback addresses are accepted.
@@ -160,35 +129,31 @@ type Options struct {
 	// address it resolves to. This edge's own is skipped.
 	Peers  []string
 	Timing Timing
-	// MaxJump is how far ahead of its own clock this edge believes another's
-	// to be, in ticks; what is beyond is counted and dropped. 2^32.
+	// MaxJump is how many ticks a peer's clock may be ahead of this edge's. A later time is
+	// counted and ignored. Defaults to 2^32.
 	MaxJump uint64
-	// Clock is told the times that others announce; may be nil.
+	// Clock is optional.
 	Clock Clock
-	// QueueLimit is how many messages may wait to go out. 4096.
+	// QueueLimit is how many messages may wait to be sent. Defaults to 4096.
 	QueueLimit int
-	// MaxStreams is how many TCP connections from others are served at
-	// once. 128.
+	// MaxStreams limits concurrent incoming TCP connections. Defaults to 128.
 	MaxStreams int
 	Log        *slog.Logger
 	// OnPanic gets the panics of handling another edge's message, which is dropped.
 	OnPanic guard.Handler
-	// Registerer takes the metrics; nil: none are published.
+	// Registerer gets the metrics. Optional.
 	Registerer prometheus.Registerer
-	// Rand gives numbers in [0, 1) for jitter; nil: math/rand/v2.
-	Rand func() float64
 
 	// OnHealth gets records of other observers: new, changed, withdrawn
 	// (Status HealthUnknown) and, once every refresh interval, repeated.
 	OnHealth func([]federation.HealthRecord)
-	// OnEdge gets what is known of another edge whenever it changes. A
-	// status of dead or left says that all its records are void.
+	// OnEdge gets a peer whenever it changes. The status dead or left voids all its records.
 	OnEdge func(federation.Edge)
 	// OnHeartbeat gets heartbeats that another edge forwarded.
 	OnHeartbeat func(federation.Key)
-	// OnRelay gets heartbeats of an edge that etcd does not answer.
+	// OnRelay gets heartbeats from an edge that cannot reach etcd.
 	OnRelay func(federation.Key)
-	// OnRejected gets heartbeats that another edge refused.
+	// OnRejected gets heartbeats that another edge rejected.
 	OnRejected func(federation.Key)
 	// OnLoad gets how many requests another edge has in flight to an
 	// endpoint; 0 when it has none or is gone.
@@ -205,79 +170,57 @@ func (o Options) withDefaults() Options {
 	o.QueueLimit = cmp.Or(o.QueueLimit, defaultQueue)
 	o.MaxStreams = cmp.Or(o.MaxStreams, defaultStreams)
 	o.Timing = o.Timing.withDefaults()
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	if o.Rand == nil {
-		o.Rand = rand.Float64
-	}
-	if o.OnHealth == nil {
-		o.OnHealth = func([]federation.HealthRecord) {}
-	}
-	if o.OnEdge == nil {
-		o.OnEdge = func(federation.Edge) {}
-	}
-	if o.OnHeartbeat == nil {
-		o.OnHeartbeat = func(federation.Key) {}
-	}
-	if o.OnRelay == nil {
-		o.OnRelay = func(federation.Key) {}
-	}
-	if o.OnRejected == nil {
-		o.OnRejected = func(federation.Key) {}
-	}
-	if o.OnLoad == nil {
-		o.OnLoad = func(string, federation.Key, int64) {}
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return o
 }
 
-// validate checks options that have their defaults.
+// validate checks the options after withDefaults. Package config checks the ranges of Timing.
 func (o Options) validate() error {
-	errs := []error{o.Timing.validate()}
-	refuse := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	var errs []error
+	reject := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	if t := o.Timing; t.ProbeTimeout > t.ProbeInterval-time.Millisecond {
+		reject("gossip: probe timeout is %s, must be less than the probe interval of %s", t.ProbeTimeout, t.ProbeInterval)
+	}
 	if !federation.ValidName(o.Federation) {
-		refuse("gossip federation: %q is not a name", o.Federation)
+		reject("gossip federation: %q is not a valid name", o.Federation)
 	}
 	if !federation.ValidName(o.Self.ID) {
-		refuse("gossip: edge id %s is not a name", federation.Quote(o.Self.ID))
+		reject("gossip: edge id %s is not a valid name", federation.Quote(o.Self.ID))
 	}
 	if o.Self.Incarnation == 0 {
-		refuse("gossip: incarnation is 0, allowed from 1")
+		reject("gossip: incarnation is 0, must be at least 1")
 	}
 	if meta := encodeMeta(o.Federation, &o.Self); len(meta) > memberlist.MetaMaxSize {
-		refuse("gossip: names and addresses of edge %s take %d bytes, allowed %d", o.Self.ID, len(meta), memberlist.MetaMaxSize)
+		reject("gossip: names and addresses of edge %s take %d bytes, allowed %d", o.Self.ID, len(meta), memberlist.MetaMaxSize)
 	}
-	open := false
+	exposed := false
 	for _, a := range []struct{ name, text string }{{"bind", o.Bind}, {"advertise", o.Advertise}} {
 		ap, err := netip.ParseAddrPort(a.text)
 		if err != nil {
-			refuse("gossip %s: %q is not an IP address and port: %w", a.name, a.text, err)
+			reject("gossip %s: %q is not an IP address and port: %w", a.name, a.text, err)
 			continue
 		}
-		open = open || !ap.Addr().Unmap().IsLoopback()
+		exposed = exposed || !ap.Addr().Unmap().IsLoopback()
 		if a.name == "advertise" && ap.Addr().IsUnspecified() {
-			refuse("gossip advertise: %s tells others nothing; set an address that they can reach", a.text)
+			reject("gossip advertise: %s is a wildcard address; set an address that other edges can reach", a.text)
 		}
 	}
-	if open && len(o.Keys) == 0 {
-		refuse("gossip: %w: bind %s, advertise %s", ErrKeyRequired, o.Bind, o.Advertise)
+	if exposed && len(o.Keys) == 0 {
+		reject("gossip: %w: bind %s, advertise %s", ErrKeyRequired, o.Bind, o.Advertise)
 	}
 	for i, key := range o.Keys {
 		if err := memberlist.ValidateKey(key); err != nil {
-			refuse("gossip key %d: found %d bytes, allowed 16, 24 or 32", i+1, len(key))
+			reject("gossip key %d: found %d bytes, allowed 16, 24 or 32", i+1, len(key))
 		}
 	}
 	for _, peer := range o.Peers {
-		if err := validatePeer(peer); err != nil {
-			errs = append(errs, err)
-		}
+		errs = append(errs, validatePeer(peer))
 	}
 	if o.QueueLimit < 16 {
-		refuse("gossip: queue limit is %d, allowed from 16", o.QueueLimit)
+		reject("gossip: queue limit is %d, must be at least 16", o.QueueLimit)
 	}
 	if o.MaxStreams < 1 {
-		refuse("gossip: stream limit is %d, allowed from 1", o.MaxStreams)
+		reject("gossip: stream limit is %d, must be at least 1", o.MaxStreams)
 	}
 	return errors.Join(errs...)
 }

@@ -2,38 +2,37 @@ package gossip
 
 import "maps"
 
-// maxStrangers is how many edges may take part that the registry does not know:
-// all that start while it does not answer. While it answers, maxWaiting may, as
-// an edge may be met before it is registered. So edges that somebody made up
-// take no place of others, and hardly slow down the search for the dead.
+// Limits on members that the registry does not know. While the registry is unavailable, every
+// edge that starts is such a member. While it is available, an edge may still join just before
+// it registers. With these limits, forged members cannot crowd out real ones, and hardly slow
+// down failure detection.
 const (
 	maxUnregistered          = 64
 	maxUnregisteredExclusive = 8
 )
 
-// registeredEdges are the edges that the registry knows. It is never changed.
+// registeredEdges are the edges in the registry. The value is immutable.
 type registeredEdges struct {
 	addresses map[string]string // of gossip, by edge id
 	exclusive bool
 }
 
-// SetJoinAddresses gives the gossip addresses of the edges in the registry, by id. Those
-// that are not alive are tried for ever; ill-formed addresses are not. With only,
-// no other edge counts: it is shown to nobody, and nothing that it says is taken.
-// Without only, every edge counts that was not refused before.
-// The map must not be changed afterwards.
-func (g *Gossip) SetJoinAddresses(addresses map[string]string, only bool) {
+// SetJoinAddresses sets the gossip addresses of the registered edges, by id. Edges that are
+// not alive are retried forever, unless their address is malformed. With exclusive, all other
+// edges and their messages are ignored. Without it, only edges that were ignored before are.
+// The caller must not change the map afterwards.
+func (g *Gossip) SetJoinAddresses(addresses map[string]string, exclusive bool) {
 	before := g.registered.Load()
-	if before.exclusive == only && maps.Equal(before.addresses, addresses) {
+	if before.exclusive == exclusive && maps.Equal(before.addresses, addresses) {
 		return
 	}
-	g.registered.Store(&registeredEdges{addresses: addresses, exclusive: only})
+	g.registered.Store(&registeredEdges{addresses: addresses, exclusive: exclusive})
 	signal(g.wake)
 	signal(g.rejoinNow)
 }
 
-// accepts reports whether what an edge says is taken. One that the registry did not know
-// while it answered stays out until it is registered. Held under mu, and only by Run.
+// accepts reports whether an edge may be a peer. An edge that was rejected while the registry
+// was available stays rejected until it registers. Only Run calls it, with mu held.
 func (g *Gossip) accepts(id string) bool {
 	if _, registered := g.applied.addresses[id]; registered {
 		delete(g.rejected, id)
@@ -45,7 +44,7 @@ func (g *Gossip) accepts(id string) bool {
 	return !g.applied.exclusive && !g.rejected[id]
 }
 
-// admits reports whether membership may take an edge in beside its members.
+// admits reports whether memberlist may add an edge to the given members.
 func (k *registeredEdges) admits(id string, members map[string]memberChange) bool {
 	if _, registered := k.addresses[id]; registered {
 		return true
@@ -53,14 +52,14 @@ func (k *registeredEdges) admits(id string, members map[string]memberChange) boo
 	if _, member := members[id]; member {
 		return true
 	}
-	strangers := 0
+	unregistered := 0
 	for other := range members {
 		if _, registered := k.addresses[other]; !registered {
-			strangers++
+			unregistered++
 		}
 	}
 	if k.exclusive {
-		return strangers < maxUnregisteredExclusive
+		return unregistered < maxUnregisteredExclusive
 	}
-	return strangers < maxUnregistered
+	return unregistered < maxUnregistered
 }

@@ -17,18 +17,18 @@ func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	n1 := startNode(t, "e1", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
 	n1.gossip.PublishHealth(unhealthy(subject, 1))
 	n1.gossip.PublishLoad(subject, 7)
-	unknown := n0.gossip.Stats().Unknown
-	eventually(t, "e1 speaks, and nobody listens", func() bool { return n1.gossip.Alive("e0") && n0.gossip.Stats().Unknown > unknown+2 })
+	unknown := n0.gossip.Stats().Unknown.Load()
+	eventually(t, "e1 speaks, and nobody listens", func() bool { return n1.gossip.Alive("e0") && n0.gossip.Stats().Unknown.Load() > unknown+2 })
 	n0.mu.Lock()
 	if len(n0.edges)+len(n0.health)+len(n0.loads) != 0 || n0.gossip.Alive("e1") || len(n0.gossip.Edges()) != 1 {
 		t.Errorf("a stranger counts: edges %+v, health %+v, loads %+v", n0.edges, n0.health, n0.loads)
 	}
 	n0.mu.Unlock()
 
-	rejoins := n0.gossip.Stats().Rejoins
+	rejoins := n0.gossip.Stats().Rejoins.Load()
 	n0.gossip.SetJoinAddresses(map[string]string{"e1": "ill-formed"}, true)
 	eventually(t, "its record counts", func() bool { return n0.record("e1", subject).Status == federation.Unhealthy })
-	if n := n0.gossip.Stats().Rejoins; n != rejoins {
+	if n := n0.gossip.Stats().Rejoins.Load(); n != rejoins {
 		t.Errorf("it was joined again, %d times", n-rejoins)
 	}
 
@@ -39,8 +39,8 @@ func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	n0.gossip.SetJoinAddresses(nil, false)
 	startNode(t, "e2", func(o *Options) { o.Peers = []string{n0.gossip.Address()} })
 	eventually(t, "without a registry, a new edge counts", func() bool { return n0.gossip.Alive("e2") })
-	unknown = n0.gossip.Stats().Unknown
-	eventually(t, "e1 still speaks", func() bool { return n0.gossip.Stats().Unknown > unknown+2 })
+	unknown = n0.gossip.Stats().Unknown.Load()
+	eventually(t, "e1 still speaks", func() bool { return n0.gossip.Stats().Unknown.Load() > unknown+2 })
 	if n0.gossip.Alive("e1") {
 		t.Error("an edge that the registry did not know counts once the registry is away")
 	}

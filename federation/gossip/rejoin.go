@@ -3,8 +3,11 @@ package gossip
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -14,36 +17,31 @@ import (
 const (
 	// rejoinParallel is how many addresses are tried at once.
 	rejoinParallel = 8
-	// conflictRetryTime is how long an edge keeps asking for its id after it saw
-	// another have it: a predecessor that died is found dead by then.
+	// conflictRetryTime is how long an edge keeps claiming its id after it saw another edge
+	// with it. By then, the death of a predecessor has been detected.
 	conflictRetryTime = 10 * time.Second
 )
 
-// rejoin keeps trying the known edges that are not alive, for ever: that is
-// how a partition heals however long it lasted.
+// rejoin retries the known edges that are not alive until ctx ends, so that a partition heals
+// however long it lasted.
 func (g *Gossip) rejoin(ctx context.Context) {
 	g.joinAbsent(ctx)
 	t := g.opts.Timing
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	for {
 		pause := t.RejoinMin
 		if !g.hasIDConflict() {
-			pause += time.Duration(g.opts.Rand() * float64(t.RejoinMax-t.RejoinMin))
+			pause += time.Duration(rand.Float64() * float64(t.RejoinMax-t.RejoinMin))
 		}
-		timer.Reset(pause)
 		select {
 		case <-ctx.Done():
 			return
-		case <-timer.C:
+		case <-time.After(pause):
 		case <-g.rejoinNow:
-			// Something changed; but a death that repeats must not make
-			// this loop spin.
-			timer.Reset(t.RejoinMin)
+			// Wait all the same, so that a flapping peer cannot make this loop spin.
 			select {
 			case <-ctx.Done():
 				return
-			case <-timer.C:
+			case <-time.After(t.RejoinMin):
 			}
 		}
 		g.joinAbsent(ctx)
@@ -51,10 +49,10 @@ func (g *Gossip) rejoin(ctx context.Context) {
 	}
 }
 
-// hasIDConflict reports whether another edge was seen with this one's id lately.
+// hasIDConflict reports whether another edge was recently seen with this edge's id.
 func (g *Gossip) hasIDConflict() bool { return time.Now().UnixNano() < g.conflictUntil.Load() }
 
-// joinAbsent tries once every known address where no living edge is.
+// joinAbsent tries each absent address once.
 func (g *Gossip) joinAbsent(ctx context.Context) {
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, rejoinParallel)
@@ -76,29 +74,27 @@ func (g *Gossip) joinAbsent(ctx context.Context) {
 	wg.Wait()
 }
 
-// absent lists the known addresses where no living edge is: of the
-// configuration, of the registry, and of edges that died.
+// absent returns the known addresses without a live edge. They come from the configuration,
+// the registry and dead peers.
 func (g *Gossip) absent(ctx context.Context) []netip.AddrPort {
 	g.mu.Lock()
-	names := append([]string(nil), g.opts.Peers...)
+	names := slices.Clone(g.opts.Peers)
 	for _, address := range g.registered.Load().addresses {
 		if validatePeer(address) == nil {
 			names = append(names, address)
 		}
 	}
-	skip := make(map[netip.AddrPort]struct{}, len(g.peers)+1)
-	self, _ := netip.ParseAddrPort(g.self.Gossip)
-	skip[self] = struct{}{}
+	skip := map[netip.AddrPort]bool{parsed(g.self.Gossip): true}
 	var absent []netip.AddrPort
-	contested := g.hasIDConflict()
+	conflict := g.hasIDConflict()
 	for _, p := range g.peers {
 		switch {
-		case p.alive() && contested:
-			// One is enough to tell all.
+		case p.alive() && conflict:
+			// One peer is enough to spread the claim.
 			absent = append(absent, p.addr)
-			contested = false
+			conflict = false
 		case p.alive() && p.member:
-			skip[p.addr] = struct{}{}
+			skip[p.addr] = true
 		case (p.alive() || p.edge.Status == federation.EdgeDead) && p.addr.IsValid():
 			absent = append(absent, p.addr)
 		}
@@ -107,31 +103,23 @@ func (g *Gossip) absent(ctx context.Context) []netip.AddrPort {
 	for _, name := range names {
 		absent = append(absent, g.resolve(ctx, name)...)
 	}
-	kept := absent[:0]
-	for _, addr := range absent {
-		if _, known := skip[addr]; !known {
-			skip[addr] = struct{}{}
-			kept = append(kept, addr)
-		}
-	}
-	return kept
+	return slices.DeleteFunc(absent, func(addr netip.AddrPort) bool {
+		skipped := skip[addr]
+		skip[addr] = true // drops duplicates
+		return skipped
+	})
 }
 
-// resolve looks a peer up, anew each time: its address may have changed.
+// resolve looks up a peer that validatePeer has checked. It caches nothing, because the
+// address may change.
 func (g *Gossip) resolve(ctx context.Context, peer string) []netip.AddrPort {
 	if ap, err := netip.ParseAddrPort(peer); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())}
 	}
-	host, service, err := net.SplitHostPort(peer)
-	if err != nil {
-		return nil // New has refused it
-	}
+	host, service, _ := net.SplitHostPort(peer)
+	port, _ := strconv.ParseUint(service, 10, 16)
 	ctx, cancel := context.WithTimeout(ctx, g.opts.Timing.StreamTimeout)
 	defer cancel()
-	port, err := net.DefaultResolver.LookupPort(ctx, "tcp", service)
-	if err != nil {
-		return nil
-	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		g.log.Debug("peer not resolved", "peer", peer, "error", err)
@@ -146,13 +134,13 @@ func (g *Gossip) resolve(ctx context.Context, peer string) []netip.AddrPort {
 
 // join exchanges all state with the edge at an address.
 func (g *Gossip) join(addr netip.AddrPort) error {
-	g.stats.rejoins.Add(1)
+	g.stats.Rejoins.Add(1)
 	_, err := g.list.Load().Join([]string{addr.String()})
 	return err
 }
 
-// adaptProbeTimeout has probes wait for as long as the answer of the farthest edge needs, but not much
-// longer: a link may only have been slow for a while.
+// adaptProbeTimeout makes probes wait long enough for the farthest edge. It also shortens the
+// timeout again, because a link may have been slow only for a while.
 func (g *Gossip) adaptProbeTimeout(ctx context.Context) {
 	configured, timeout := g.opts.Timing.ProbeTimeout, time.Duration(g.probeTimeout.Load())
 	farthest, wanted := g.longestRoundTrip(ctx, configured*2/3), configured
@@ -162,18 +150,17 @@ func (g *Gossip) adaptProbeTimeout(ctx context.Context) {
 	if farthest <= timeout*2/3 && wanted >= timeout/2 {
 		return
 	}
-	g.log.Info("gossip adapts to the distance of the farthest edge; the longer it waits for answers, the later it notices that an edge died",
-		"round_trip", farthest, "gossip.probe_timeout", configured, "before", timeout, "now", wanted)
+	g.log.Info("gossip probe timeout adjusted to the farthest edge; a longer timeout detects dead edges later",
+		"round_trip", farthest, "gossip.probe_timeout", configured, "old_timeout", timeout, "new_timeout", wanted)
 	if err := g.replaceList(ctx, wanted); err != nil {
-		g.log.Error("gossip cannot go on: restart this edge", "error", err)
+		g.log.Error("gossip has stopped; restart this edge", "error", err)
 		return
 	}
 	g.joinAbsent(ctx)
 }
 
-// longestRoundTrip returns the longest round trip to a known edge, after measuring those that are
-// due. Edges that died count too, as they may return. Below near, a round trip may be shorter
-// than it says.
+// longestRoundTrip measures the peers that are due, and returns the longest round trip. Dead
+// peers count too, because they may return. A result below near may be an overestimate.
 func (g *Gossip) longestRoundTrip(ctx context.Context, near time.Duration) (longest time.Duration) {
 	now := time.Now()
 	var measuring sync.WaitGroup
@@ -187,7 +174,7 @@ func (g *Gossip) longestRoundTrip(ctx context.Context, near time.Duration) (long
 		measuring.Go(func() {
 			rtt, err := g.roundTrip(ctx, addr, near)
 			if err != nil {
-				g.log.Debug("distance not measured", "address", addr, "error", err)
+				g.log.Debug("round trip not measured", "address", addr, "error", err)
 				return
 			}
 			g.mu.Lock()
@@ -205,8 +192,8 @@ func (g *Gossip) longestRoundTrip(ctx context.Context, near time.Duration) (long
 	return longest
 }
 
-// replaceList replaces the memberlist, which cannot change how long its probes wait.
-// The new one has to meet all edges again; until then they count as alive.
+// replaceList replaces the memberlist, whose probe timeout cannot be changed. The new one must
+// join all peers again. They count as alive for rejoinGrace.
 func (g *Gossip) replaceList(ctx context.Context, probeTimeout time.Duration) error {
 	g.listMu.Lock()
 	defer g.listMu.Unlock()
@@ -222,9 +209,9 @@ func (g *Gossip) replaceList(ctx context.Context, probeTimeout time.Duration) er
 	return errors.Join(g.list.Load().Shutdown(), g.createList(probeTimeout))
 }
 
-// roundTrip measures the way to an address and back by the time of a TCP
-// handshake, which the kernels answer, so that a busy peer is not mistaken for a
-// far one. It returns the shortest of several, or the first that is near.
+// roundTrip measures the round-trip time to an address with TCP handshakes. The kernel answers
+// those, so a busy peer is not mistaken for a distant one. It returns the shortest of several
+// measurements, or the first one that is at most near.
 func (g *Gossip) roundTrip(ctx context.Context, addr netip.AddrPort, near time.Duration) (time.Duration, error) {
 	shortest := g.opts.Timing.StreamTimeout
 	for range measureAttempts {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"net/netip"
-	"strconv"
 	"sync"
 	"time"
 
@@ -15,19 +15,13 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-var errStarted = errors.New("gossip was run before")
-
-// Run opens the sockets, joins the peers and takes part until ctx ends; then it
-// says goodbye, for at most the leave and the stream timeout, and returns nil. It returns an
-// error when the sockets cannot be opened. Peers that cannot be reached are no
-// error: they are tried for ever. It can be called once.
+// Run opens the sockets, joins the peers and gossips until ctx ends. It then leaves the
+// federation, which takes at most the leave timeout plus the stream timeout. It returns an
+// error if the sockets cannot be opened. Unreachable peers are retried forever. Run can be
+// called only once.
 func (g *Gossip) Run(ctx context.Context) error {
-	g.mu.Lock()
-	started := g.started
-	g.started = true
-	g.mu.Unlock()
-	if started {
-		return errStarted
+	if g.started.Swap(true) {
+		return errors.New("gossip: Run was called twice")
 	}
 	if err := g.open(); err != nil {
 		return err
@@ -44,7 +38,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	}
 	g.work(ctx)
 	g.leave()
-	// Whoever reads from the sockets goes last.
+	// memberlist stops last, because the transport needs a reader until it is closed.
 	err := errors.Join(g.transport.Shutdown(), g.list.Load().Shutdown())
 	wg.Wait()
 	if err != nil {
@@ -78,7 +72,7 @@ func (g *Gossip) memberLog() *log.Logger {
 	return log.New(&logWriter{log: g.opts.Log, stats: &g.stats}, "", 0)
 }
 
-// createList creates the memberlist, which takes part from then on.
+// createList starts a memberlist on the open sockets.
 func (g *Gossip) createList(probeTimeout time.Duration) error {
 	t := g.opts.Timing
 	advertise := parsed(g.Address())
@@ -92,11 +86,10 @@ func (g *Gossip) createList(probeTimeout time.Duration) error {
 	c.ProbeTimeout = probeTimeout
 	c.ProbeInterval = time.Duration(float64(t.ProbeInterval) * float64(probeTimeout) / float64(t.ProbeTimeout))
 	c.GossipInterval = t.GossipInterval
-	// A node that thinks itself slow may stretch its probes. Twice is the
-	// most that leaves a death known within 1.5 s.
+	// A node that considers itself slow stretches its probes. A factor above 2 would delay the
+	// detection of a death beyond 1.5 s.
 	c.AwarenessMaxMultiplier = 2
-	// How long the dead are still gossiped to; after that only rejoin finds
-	// them.
+	// After this time, only rejoin contacts dead edges.
 	c.GossipToTheDeadTime = t.PushPullInterval
 	// A dead edge's id may come back from another address at once: the
 	// replacement of a lost machine must not wait.
@@ -118,7 +111,7 @@ func (g *Gossip) createList(probeTimeout time.Duration) error {
 	return nil
 }
 
-// work is the one goroutine that changes what is known of others.
+// work is the only goroutine that applies messages and membership changes to the peers.
 func (g *Gossip) work(ctx context.Context) {
 	tick := time.NewTicker(g.opts.Timing.GossipInterval)
 	defer tick.Stop()
@@ -130,7 +123,7 @@ func (g *Gossip) work(ctx context.Context) {
 			g.applyMembership(time.Now())
 		case message := <-g.inbox:
 			g.inboxBytes.Add(-int64(len(message)))
-			// Who is alive decides whose word counts, so it goes first.
+			// Membership comes first, because it decides whose messages are accepted.
 			g.applyMembership(time.Now())
 			g.opts.OnPanic.Do(func() { g.handleMessage(message, time.Now()) })
 		case <-tick.C:
@@ -140,120 +133,65 @@ func (g *Gossip) work(ctx context.Context) {
 	}
 }
 
-// tick does what is due: announcements, expiry, questions about gaps.
+// tick does the periodic work: status, loads, expiry, sync requests and keepalives.
 func (g *Gossip) tick(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	refresh := g.opts.Timing.RefreshInterval
 	if due := now.Sub(g.statusAt) >= refresh; due || g.dirty && now.Sub(g.statusAt) >= g.statusSpacing() {
-		g.broadcast("b/"+g.self.ID, g.nextStatus().append(newMessage(kindStatus, g.name)))
+		status := g.nextStatus()
+		g.broadcast(status.topic(), g.message(kindStatus, status))
 		g.statusAt, g.dirty = now, false
 		if due {
-			g.repeatLoads()
+			maps.Copy(g.pending, g.loads)
 			g.forget(now)
 		}
 	}
 	g.announceLoads()
-	signs := now.Sub(g.keepaliveAt) >= KeepaliveInterval
-	if signs {
-		g.keepaliveAt = now
-	}
+	var dead []*peer
 	for _, p := range g.peers {
 		g.checkPeer(p, now)
-		if signs && p.edge.Status == federation.EdgeDead {
-			g.effects.signs = append(g.effects.signs, p.node())
+		if p.edge.Status == federation.EdgeDead {
+			dead = append(dead, p)
+		}
+	}
+	if len(dead) > 0 && now.Sub(g.keepaliveAt) >= KeepaliveInterval {
+		g.keepaliveAt = now
+		keepalive := g.nextStatus()
+		for _, p := range dead {
+			g.sendStatus(p, keepalive)
 		}
 	}
 }
 
-// KeepaliveInterval is how often an edge tells each one that it holds for dead that
-// it is alive itself, without an answer: where packets pass one way only,
-// memberlist, which waits for answers, has both dead.
+// KeepaliveInterval is how often an edge sends a one-way keepalive to every peer it considers
+// dead. memberlist needs answers, so if packets pass in one direction only, both edges
+// consider each other dead.
 const KeepaliveInterval = 500 * time.Millisecond
 
-// statusSpacing is the least time between two beats. Each beat is passed on by every
-// edge, so it grows with their number.
+// statusSpacing returns the minimum time between two status broadcasts. Every edge forwards
+// each of them, so the time grows with the number of edges.
 func (g *Gossip) statusSpacing() time.Duration {
 	return g.opts.Timing.GossipInterval * time.Duration(1+len(g.peers)/8)
 }
 
-// nextStatus returns the next beat. Held under mu.
-func (g *Gossip) nextStatus() *statusMessage {
-	g.statusSeq++
-	return g.summary()
-}
-
-func (g *Gossip) summary() *statusMessage {
-	return &statusMessage{
-		origin:   g.own.origin,
-		seq:      g.statusSeq,
-		revision: g.state.Revision,
-		clock:    g.state.Clock,
-		digest:   g.state.Digest,
-		config:   g.state.Config,
-		lag:      g.state.Lag,
-		version:  g.own.version,
-		count:    g.own.count,
-		hash:     g.own.hash,
-		leaving:  g.leaving,
-		share:    uint64(g.state.DNSWeight),
-		entry:    g.state.EntryState,
-		stale:    g.state.ConsulStale,
-	}
-}
-
-// said reports whether a beat says what this edge would say now. How far the
-// registry lags changes all the time. Held under mu.
-func (g *Gossip) said(b *statusMessage) bool {
-	now := *g.summary()
-	now.seq, now.lag = b.seq, b.lag
-	return now == *b
-}
-
-// forget drops withdrawals that nobody can miss any more and edges that are
-// long dead. Held under mu.
+// forget drops withdrawals whose records have expired everywhere, and peers that have long
+// been gone. The caller holds mu.
 func (g *Gossip) forget(now time.Time) {
 	deadline := now.Add(-g.opts.Timing.RecordTTL())
-	for key, held := range g.own.held {
-		if held.withdrawn() && held.received.Before(deadline) {
-			delete(g.own.held, key)
-		}
-	}
-	for id, p := range g.peers {
-		if !p.alive() && now.Sub(p.gone) > forgetDeadAfter {
-			delete(g.peers, id)
-		}
-	}
+	maps.DeleteFunc(g.own.held, func(_ federation.Key, r heldRecord) bool { return r.withdrawn() && r.received.Before(deadline) })
+	maps.DeleteFunc(g.peers, func(_ string, p *peer) bool { return !p.alive() && now.Sub(p.gone) > forgetDeadAfter })
 }
 
-// broadcast queues a message for the others, in place of an older one of the
-// same name. When the queue is full, what was sent most often goes first; the
-// beats tell the others what they missed. The queue has its own lock; mu is
-// held so that two versions of one thing are queued in their order.
-func (g *Gossip) broadcast(name string, message []byte) {
-	if len(message) > maxPacket {
-		g.stats.queueFull.Add(1) // would wait for ever; it goes over TCP
-		return
-	}
-	g.queue.QueueBroadcast(&broadcast{name: name, message: message})
-	if n := g.queue.NumQueued(); n > g.opts.QueueLimit {
-		g.queue.Prune(g.opts.QueueLimit)
-		g.stats.queueFull.Add(uint64(n - g.opts.QueueLimit))
-	}
-}
-
-// leave tells the others that this edge goes on purpose: each directly, since
-// memberlist does not show who left and who died, and then by its own way.
+// leave announces that this edge is shutting down. It first notifies peers directly, because
+// memberlist's events do not distinguish leaving from dying.
 func (g *Gossip) leave() {
 	g.listMu.Lock()
 	defer g.listMu.Unlock()
-	list := g.list.Load()
-	deadline := time.NewTimer(g.opts.Timing.LeaveTimeout)
-	defer deadline.Stop()
-	started := time.Now()
+	list, deadline := g.list.Load(), time.Now().Add(g.opts.Timing.LeaveTimeout)
 	g.mu.Lock()
 	g.leaving = true
-	message := g.nextStatus().append(newMessage(kindStatus, g.name))
+	message := g.message(kindStatus, g.nextStatus())
 	var nodes []*memberlist.Node
 	for _, p := range g.peers {
 		if p.alive() && len(nodes) < 32 {
@@ -266,49 +204,17 @@ func (g *Gossip) leave() {
 	for _, node := range nodes {
 		wg.Go(func() {
 			if err := list.SendReliable(node, message); err != nil {
-				g.log.Debug("goodbye not delivered", "edge", node.Name, "error", err)
+				g.log.Debug("leave message not delivered", "edge", node.Name, "error", err)
 			}
 		})
 	}
 	go func() { wg.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-deadline.C:
+	case <-time.After(time.Until(deadline)):
 	}
-	rest := max(g.opts.Timing.LeaveTimeout-time.Since(started), 10*time.Millisecond)
-	if err := list.Leave(rest); err != nil {
-		g.log.Debug("leave not broadcast", "error", err)
+	if err := list.Leave(max(time.Until(deadline), 10*time.Millisecond)); err != nil {
+		g.log.Debug("leave message not broadcast", "error", err)
 	}
 	<-done // bounded by the stream timeout
-}
-
-// broadcast is one message in the outgoing queue.
-type broadcast struct {
-	name    string
-	message []byte
-}
-
-var _ memberlist.NamedBroadcast = (*broadcast)(nil)
-
-// Name identifies what the message is about.
-func (b *broadcast) Name() string { return b.name }
-
-// Message is what is sent.
-func (b *broadcast) Message() []byte { return b.message }
-
-// Finished is called when it was sent often enough or replaced.
-func (b *broadcast) Finished() {}
-
-// Invalidates reports whether this message replaces the other.
-func (b *broadcast) Invalidates(other memberlist.Broadcast) bool {
-	o, ok := other.(memberlist.NamedBroadcast)
-	return ok && o.Name() == b.name
-}
-
-func subjectName(what, edge string, key federation.Key) string {
-	return what + "/" + edge + "/" + key.Service + "/" + key.ID
-}
-
-func sequenceName(what, edge string, seq uint64) string {
-	return what + "/" + edge + "/" + strconv.FormatUint(seq, 10)
 }

@@ -31,12 +31,12 @@ const (
 	maxUnpacked = 16 << 10
 	// maxStream is above what an edge writes to a stream: maxMessage and maxEdges members.
 	maxStream = 10 << 20
-	// maxRatio is above how much an edge's messages shrink: its longest set by 34 times, if
-	// all names in it are long and alike.
+	// maxRatio is above the compression ratio of real messages. The highest is 34, for the
+	// longest set with long, similar names.
 	maxRatio = 100
 )
 
-// minIncarnationLimit of incarnations holds while the machine's clock is not set.
+// minIncarnationLimit applies while the machine's clock is not set.
 const minIncarnationLimit = 1 << 20
 
 // screen rejects packets and streams before memberlist reads them if they are compressed so
@@ -51,8 +51,8 @@ type screen struct {
 	handle codec.MsgpackHandle
 }
 
-// These are memberlist's, up to the last field that is read here. The order of the fields
-// counts, since MessagePack can leave their names out.
+// These types mirror memberlist's, up to the last field that is read here. The order of the
+// fields matters, because MessagePack can leave their names out.
 type (
 	compressed struct {
 		Algo uint8
@@ -67,8 +67,8 @@ type (
 	}
 )
 
-// admits reports whether memberlist may read a packet. What cannot be read is for
-// memberlist to reject.
+// admits reports whether memberlist may read a packet. Unreadable packets are admitted:
+// memberlist rejects them itself.
 func (s *screen) admits(packet []byte, now time.Time) bool {
 	if s.keys != nil {
 		packet = s.decrypt(packet, nil)
@@ -85,23 +85,23 @@ func (s *screen) admits(packet []byte, now time.Time) bool {
 	return s.admitsMessage(packet, incarnationLimit(now))
 }
 
-// unpack returns the message in a compressed one, nil if it cannot be read. It fits if it
-// has at most the given length, and not far more than was sent.
-func (s *screen) unpack(decoder *codec.Decoder, most int) (message []byte, fits bool) {
+// unpack decompresses a message, and returns nil if it is unreadable. fits is false if the
+// result exceeds limit or maxRatio.
+func (s *screen) unpack(decoder *codec.Decoder, limit int) (message []byte, fits bool) {
 	var c compressed
 	if decoder.Decode(&c) != nil {
 		return nil, true
 	}
-	most = min(most, maxRatio*len(c.Buf))
+	limit = min(limit, maxRatio*len(c.Buf))
 	reader := lzw.NewReader(bytes.NewReader(c.Buf), lzw.LSB, 8)
-	message, err := io.ReadAll(io.LimitReader(reader, int64(most)+1))
+	message, err := io.ReadAll(io.LimitReader(reader, int64(limit)+1))
 	if err != nil {
 		return nil, true
 	}
-	return message, len(message) <= most
+	return message, len(message) <= limit
 }
 
-// incarnationLimit is the highest number that is plausible.
+// incarnationLimit returns the highest plausible incarnation number.
 func incarnationLimit(now time.Time) uint64 { return uint64(max(now.Unix(), minIncarnationLimit)) }
 
 func (s *screen) admitsMessage(message []byte, limit uint64) bool {
@@ -135,8 +135,8 @@ func (s *screen) admitsMessage(message []byte, limit uint64) bool {
 	return true
 }
 
-// admitsStream does for the one message of a stream what admits does for a packet. It waits
-// for no more than memberlist does.
+// admitsStream is like admits for the single message of a stream. It waits for no more bytes
+// than memberlist would.
 func (s *screen) admitsStream(r io.Reader, now time.Time) bool {
 	stream := bufio.NewReader(r)
 	if s.keys != nil {
@@ -179,9 +179,9 @@ func (s *screen) admitsStream(r io.Reader, now time.Time) bool {
 	return true
 }
 
-// decrypt decrypts a message, which is a version, a nonce of 12 bytes and what AES-GCM
-// sealed, and checks data, which was sealed with it in cleartext. It returns nil when no key
-// fits. Version 0 has padding at the end, which does no harm.
+// decrypt decrypts a message: a version, a nonce of 12 bytes and the ciphertext of AES-GCM.
+// data is the additional authenticated data. It returns nil if no key fits. Version 0 leaves
+// harmless padding at the end.
 func (s *screen) decrypt(packet, data []byte) []byte {
 	const version, nonce = 1, 12
 	if len(packet) < version+nonce || packet[0] > 1 {

@@ -1,114 +1,157 @@
 package gossip
 
 import (
-	"fmt"
+	"bytes"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
 )
 
-// statusMessage is what an edge repeats of itself: its state, and a summary of the
-// deviations it stands by, by which the others tell whether they have them all.
+// State is what an edge reports about itself. The fields are those of [federation.Edge].
+type State struct {
+	Revision    int64
+	Clock       uint64
+	Digest      string // at most 128 bytes
+	Config      string // at most 128 bytes
+	Lag         time.Duration
+	DNSWeight   int // at most federation.MaxWeight
+	EntryState  federation.EntryState
+	ConsulStale bool
+}
+
+func (s *State) copyTo(e *federation.Edge) {
+	e.Revision, e.Clock, e.Digest, e.Config, e.Lag = s.Revision, s.Clock, s.Digest, s.Config, federation.Duration(s.Lag)
+	e.DNSWeight, e.EntryState, e.ConsulStale = s.DNSWeight, s.EntryState, s.ConsulStale
+}
+
+// SetState sets this edge's state. A change is sent at the next gossip interval.
+func (g *Gossip) SetState(s State) {
+	s.Digest, s.Config = printable(s.Digest, maxDigest), printable(s.Config, maxDigest)
+	s.DNSWeight = min(max(s.DNSWeight, 0), federation.MaxWeight)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.state.Lag = s.Lag // changes all the time, so it waits for the next regular message
+	g.dirty = g.dirty || g.state != s
+	g.state = s
+	s.copyTo(&g.self)
+}
+
+// statusMessage is what an edge broadcasts at each refresh interval: its state, and a summary
+// of its deviations with which peers check their copies.
 type statusMessage struct {
 	origin
-	seq      uint64
-	revision int64
-	clock    uint64
-	digest   string
-	config   string
-	lag      time.Duration
-	version  uint64 // of its deviations
-	count    uint64
-	hash     uint64
-	leaving  bool
-	share    uint64 // weight of the edge's entry in DNS; 0: it is out of service
-	entry    federation.EntryState
-	stale    bool // that entry is out of date in Consul
+	State
+	seq                  uint64
+	version, count, hash uint64 // of the deviations
+	leaving              bool   // the edge is shutting down
+	raw                  []byte // as received, for forwarding
 }
 
-func (b *statusMessage) append(to []byte) []byte {
-	to = appendOrigin(to, b.origin)
-	to = appendNumber(to, tagBeatSeq, b.seq)
-	to = appendNumber(to, tagBeatRevision, uint64(max(b.revision, 0)))
-	to = appendNumber(to, tagBeatClock, b.clock)
-	to = appendText(to, tagBeatDigest, b.digest)
-	to = appendText(to, tagBeatConfig, b.config)
-	to = appendNumber(to, tagBeatLag, uint64(max(b.lag.Milliseconds(), 0)))
-	to = appendNumber(to, tagBeatVersion, b.version)
-	to = appendNumber(to, tagBeatCount, b.count)
-	to = appendNumber(to, tagBeatHash, b.hash)
-	if b.leaving {
-		to = appendNumber(to, tagBeatLeaving, 1)
+func (s *statusMessage) fields(c *coder) {
+	if c.verbatim(&s.raw) {
+		return
 	}
-	to = appendNumber(to, tagBeatShare, b.share)
-	if b.stale {
-		to = appendNumber(to, tagBeatStale, 1)
-	}
-	return appendNumber(to, tagBeatEntry, uint64(b.entry))
+	s.origin.fields(c)
+	uint64Field(c, 3, &s.seq)
+	numberField(c, 4, &s.Revision, 1<<62)
+	uint64Field(c, 5, &s.Clock)
+	textField(c, 6, &s.Digest, maxDigest)
+	textField(c, 7, &s.Config, maxDigest)
+	durationField(c, 8, &s.Lag)
+	uint64Field(c, 9, &s.version)
+	numberField(c, 10, &s.count, maxRecords)
+	uint64Field(c, 11, &s.hash)
+	boolField(c, 12, &s.leaving)
+	numberField(c, 13, &s.DNSWeight, federation.MaxWeight)
+	boolField(c, 15, &s.ConsulStale)
+	enumField(c, 14, &s.EntryState, federation.EntryLeaving)
 }
 
-// state is what the edge says of its entry. Versions before the state existed say only
-// whether it is in service.
-func (b *statusMessage) state() federation.EntryState {
-	switch {
-	case b.entry != federation.EntryUnknown:
-		return b.entry
-	case b.share > 0:
-		return federation.EntryInService
-	default:
-		return federation.EntryWaiting
+func (s *statusMessage) valid() bool { return s.origin.valid() && s.seq != 0 }
+
+func (s *statusMessage) topic() string { return "status/" + s.edge }
+
+// nextStatus returns this edge's status with a new sequence number. The caller holds mu.
+func (g *Gossip) nextStatus() *statusMessage {
+	g.statusSeq++
+	return g.currentStatus()
+}
+
+func (g *Gossip) currentStatus() *statusMessage {
+	return &statusMessage{
+		origin: g.own.origin, State: g.state, seq: g.statusSeq, leaving: g.leaving,
+		version: g.own.version, count: g.own.count, hash: g.own.hash,
 	}
 }
 
-func decodeBeat(body []byte) (b statusMessage, err error) {
-	err = eachField(body, func(f field) (err error) {
-		var n uint64
-		switch f.tag {
-		case tagBeatSeq:
-			b.seq, err = f.number()
-		case tagBeatRevision:
-			if n, err = f.number(); err == nil && n > 1<<62 {
-				err = fmt.Errorf("%w: revision", errMalformed)
-			}
-			b.revision = int64(n)
-		case tagBeatClock:
-			b.clock, err = f.number()
-		case tagBeatDigest:
-			b.digest, err = f.text(maxDigest)
-		case tagBeatConfig:
-			b.config, err = f.text(maxDigest)
-		case tagBeatLag:
-			b.lag, err = f.milliseconds()
-		case tagBeatVersion:
-			b.version, err = f.number()
-		case tagBeatCount:
-			b.count, err = f.number()
-		case tagBeatHash:
-			b.hash, err = f.number()
-		case tagBeatLeaving:
-			n, err = f.number()
-			b.leaving = n != 0
-		case tagBeatShare:
-			if b.share, err = f.number(); err == nil && b.share > federation.MaxWeight {
-				err = fmt.Errorf("%w: share", errMalformed)
-			}
-		case tagBeatStale:
-			n, err = f.number()
-			b.stale = n != 0
-		case tagBeatEntry:
-			if n, err = f.number(); n <= uint64(federation.EntryLeaving) {
-				b.entry = federation.EntryState(n)
-			}
-		default:
-			err = b.read(f)
+// contradicts reports whether a status in this edge's name must be overruled by a new one. The
+// caller holds mu.
+func (g *Gossip) contradicts(s *statusMessage) bool {
+	own := g.currentStatus()
+	own.Lag = s.Lag // changes all the time
+	return s.seq > own.seq || s.leaving || s.seq == own.seq && !bytes.Equal(encode(nil, own), s.raw)
+}
+
+// mergeStatus merges a status and reports whether it was new. The caller holds mu.
+func (g *Gossip) mergeStatus(s *statusMessage, now time.Time) bool {
+	if !g.isPlausible(s.seq, now) {
+		return false
+	}
+	if g.isOwn(s.origin) && g.contradicts(s) {
+		g.statusSeq, g.dirty = max(g.statusSeq, s.seq), true
+	}
+	if s.EntryState == federation.EntryUnknown { // older versions send only the weight
+		s.EntryState = federation.EntryWaiting
+		if s.DNSWeight > 0 {
+			s.EntryState = federation.EntryInService
 		}
-		return err
-	})
-	if err == nil {
-		err = b.check()
 	}
-	if err == nil && (b.seq == 0 || b.count > maxRecords) {
-		err = fmt.Errorf("%w: beat", errMalformed)
+	if p := g.peers[s.edge]; p != nil && p.origin() == s.origin {
+		g.markSeen(p, s, now)
+		switch {
+		case s.seq < p.status.seq && now.Sub(p.statusAt) > echoAfter:
+			// The newer status may be forged. Echo it to the peer, which can then overrule it.
+			g.sendStatus(p, &p.status)
+		case s.seq <= p.status.seq:
+		case s.leaving:
+			g.markGone(p, federation.EdgeLeft, now)
+			p.status, p.statusAt = *s, now
+			return true
+		case !p.alive() && p.member: // the peer is still there, so its leave message was forged
+			p.edge.Status = federation.EdgeAlive
+			g.effects.edges = append(g.effects.edges, p.edge)
+		}
 	}
-	return b, err
+	p := g.livePeer(s.origin)
+	if p == nil {
+		return false
+	}
+	if s.seq <= p.status.seq {
+		g.stats.Stale.Add(1)
+		return false
+	}
+	if c := g.opts.Clock; c != nil && c.WitnessBounded(s.Clock, g.opts.MaxJump) != nil {
+		g.stats.Implausible.Add(1)
+		s.Clock = p.edge.Clock
+	}
+	p.status, p.statusAt = *s, now
+	was := p.edge
+	if s.copyTo(&p.edge); was != p.edge {
+		g.effects.edges = append(g.effects.edges, p.edge)
+	}
+	g.compare(p, now)
+	return true
+}
+
+// markSeen counts a status as a keepalive, unless a later one has already arrived. If the peer
+// is considered dead, only its DNS entry is updated. The caller holds mu.
+func (g *Gossip) markSeen(p *peer, s *statusMessage, now time.Time) {
+	if s.leaving || s.seq <= p.seenSeq {
+		return
+	}
+	p.seenSeq, p.seenAt = s.seq, now
+	if e := &p.edge; e.Status == federation.EdgeDead && (e.DNSWeight != s.DNSWeight || e.EntryState != s.EntryState) {
+		e.DNSWeight, e.EntryState = s.DNSWeight, s.EntryState
+		g.effects.edges = append(g.effects.edges, *e)
+	}
 }

@@ -14,28 +14,27 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// transport is memberlist's own, with three things added: the connections of
-// others are bounded in number, all connections end with it, so that no
-// goroutine outlives Run by more than its last step, and what others send is screened.
+// transport adds three things to memberlist's transport. It screens all input. It limits the
+// number of incoming connections. It closes them at shutdown, so that their goroutines end
+// with Run.
 type transport struct {
 	*memberlist.NetTransport
 	screen  screen
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	limit   int
-	stats   *counters
+	stats   *Stats
 	done    chan struct{}
 	wg      sync.WaitGroup
 
-	mu     sync.Mutex
-	open   map[*trackedConn]struct{} // mu; nil once closed
-	closed bool                      // mu
+	mu   sync.Mutex
+	open map[*screenedConn]struct{} // mu; nil once closed
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // listen opens the sockets. It starts goroutines, so it is called by Run.
-func listen(bind netip.AddrPort, keys *memberlist.Keyring, limit int, logger *log.Logger, c *counters) (*transport, error) {
+func listen(bind netip.AddrPort, keys *memberlist.Keyring, limit int, logger *log.Logger, c *Stats) (*transport, error) {
 	var inner *memberlist.NetTransport
 	var err error
 	// With port 0 the port that TCP got may be taken on UDP: try another.
@@ -60,20 +59,20 @@ func listen(bind netip.AddrPort, keys *memberlist.Keyring, limit int, logger *lo
 		limit:        limit,
 		stats:        c,
 		done:         make(chan struct{}),
-		open:         make(map[*trackedConn]struct{}),
+		open:         make(map[*screenedConn]struct{}),
 	}
 	t.wg.Go(t.accept)
 	t.wg.Go(t.receive)
 	return t, nil
 }
 
-// receive passes packets on that the screen admits.
+// receive forwards the packets that the screen admits.
 func (t *transport) receive() {
 	for {
 		select {
 		case packet := <-t.NetTransport.PacketCh():
 			if !t.screen.admits(packet.Buf, packet.Timestamp) {
-				t.stats.implausible.Add(1)
+				t.stats.Implausible.Add(1)
 				continue
 			}
 			select {
@@ -86,19 +85,19 @@ func (t *transport) receive() {
 	}
 }
 
-// accept passes streams on while there is room.
+// accept forwards incoming connections, up to the limit.
 func (t *transport) accept() {
 	for {
 		select {
 		case conn := <-t.NetTransport.StreamCh():
 			tracked := t.track(conn)
 			if tracked == nil {
-				t.stats.streamsFull.Add(1)
+				t.stats.StreamsFull.Add(1)
 				_ = conn.Close() // nothing was read or written
 				continue
 			}
 			select {
-			case t.streams <- &screenedConn{Conn: tracked, transport: t}:
+			case t.streams <- tracked:
 			case <-t.done:
 				_ = tracked.Close()
 			}
@@ -108,21 +107,21 @@ func (t *transport) accept() {
 	}
 }
 
-func (t *transport) track(conn net.Conn) *trackedConn {
+func (t *transport) track(conn net.Conn) *screenedConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closed || len(t.open) >= t.limit {
+	if t.open == nil || len(t.open) >= t.limit {
 		return nil
 	}
-	tracked := &trackedConn{Conn: conn, transport: t}
+	tracked := &screenedConn{Conn: conn, transport: t}
 	t.open[tracked] = struct{}{}
 	return tracked
 }
 
-// PacketCh is where memberlist gets the packets of others.
+// PacketCh returns the screened packets.
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// StreamCh is where memberlist gets the connections of others.
+// StreamCh returns the incoming connections.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
 // DialAddressTimeout opens a connection to another edge.
@@ -136,47 +135,32 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 
 // Shutdown closes the sockets and every accepted connection.
 func (t *transport) Shutdown() error {
-	// The inner listeners hand over what they accepted before they end, so
-	// accept must still be there to take it.
+	// The inner listeners hand over what they have accepted before they end, so accept must
+	// still be running.
 	err := t.NetTransport.Shutdown()
 	t.mu.Lock()
-	if t.closed {
+	if t.open == nil {
 		t.mu.Unlock()
 		return err
 	}
-	t.closed = true
 	open := t.open
 	t.open = nil
 	t.mu.Unlock()
 	close(t.done)
 	t.wg.Wait()
 	for conn := range open {
-		_ = conn.Conn.Close() // memberlist reports what it was doing with it
+		_ = conn.Conn.Close() // memberlist logs the interrupted exchange
 	}
 	return err
 }
 
-// sharedTransport stays open when the memberlist ends that it was lent to.
+// sharedTransport stays open when its memberlist shuts down, so that the next one can use it.
 type sharedTransport struct{ memberlist.NodeAwareTransport }
 
 // Shutdown does nothing.
 func (sharedTransport) Shutdown() error { return nil }
 
-// trackedConn tells its transport when it is closed.
-type trackedConn struct {
-	net.Conn
-	transport *transport
-}
-
-// Close closes the connection.
-func (c *trackedConn) Close() error {
-	c.transport.mu.Lock()
-	delete(c.transport.open, c)
-	c.transport.mu.Unlock()
-	return c.Conn.Close()
-}
-
-var errImplausible = errors.New("no edge sends this: it is forged, or the clock of this machine is slow")
+var errImplausible = errors.New("implausible message: it is forged, or this machine's clock is behind")
 
 // screenedConn lets memberlist read what the screen admits.
 type screenedConn struct {
@@ -185,16 +169,24 @@ type screenedConn struct {
 	admitted  io.Reader // nil before the first read
 }
 
-// Read reads what the other edge sent.
+// Read screens the whole message before it returns the first byte.
 func (c *screenedConn) Read(b []byte) (int, error) {
 	if c.admitted == nil {
 		var read bytes.Buffer
 		stream := io.LimitReader(c.Conn, maxStream)
 		if !c.transport.screen.admitsStream(io.TeeReader(stream, &read), time.Now()) {
-			c.transport.stats.implausible.Add(1)
+			c.transport.stats.Implausible.Add(1)
 			return 0, errImplausible
 		}
 		c.admitted = io.MultiReader(&read, stream)
 	}
 	return c.admitted.Read(b)
+}
+
+// Close closes the connection and, for an incoming one, frees its slot.
+func (c *screenedConn) Close() error {
+	c.transport.mu.Lock()
+	delete(c.transport.open, c)
+	c.transport.mu.Unlock()
+	return c.Conn.Close()
 }

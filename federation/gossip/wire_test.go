@@ -42,3 +42,19 @@ func TestWireFormat(t *testing.T) {
 		t.Errorf("the hash of a record is %#x", r.sum())
 	}
 }
+
+// Tags for messages that tests build by hand.
+const (
+	tagIncarnation = 2
+
+	tagStatusSeq, tagStatusRevision, tagStatusDigest, tagStatusLag = 3, 4, 6, 8
+	tagEntryRole, tagEntryPort, tagEntryWeight, tagEntryAddress    = 1, 2, 3, 4
+)
+
+func appendText(b []byte, tag uint64, text string) []byte { return appendBytes(b, tag, []byte(text)) }
+
+// decodeEntry decodes node metadata with the given DNS entry.
+func decodeEntry(body []byte) (federation.DNSEntry, error) {
+	edge, _, err := decodeMeta(appendBytes(encode(newMessage(kindMeta, 0), &testOrigin), 10, body))
+	return edge.DNSEntry, err
+}
