@@ -5,9 +5,8 @@ import (
 	"slices"
 )
 
-// AddressPolicy decides which addresses get no request and no probe, so that nobody can
-// register a way to the federation's own ports or to a cloud's metadata service. It is
-// immutable.
+// AddressPolicy decides which addresses get neither requests nor probes, so that nobody can
+// register the federation's own ports or a cloud's metadata service. It is immutable.
 type AddressPolicy struct {
 	listeners map[netip.AddrPort]string
 	loopback  map[uint16]string // on every loopback address
@@ -15,11 +14,11 @@ type AddressPolicy struct {
 	networks  []netip.Prefix
 }
 
-// NewAddressPolicy denies listeners, each with its owner, such as "edge az1-edge". One on a
-// loopback address is denied on all of them, and one on an unspecified address on every address
-// there is. Networks are denied with all ports. The setting registration.denied_addresses names
-// networks and the listeners without an owner. Unspecified, multicast and link-local addresses
-// and metadata services are always denied.
+// NewAddressPolicy returns a policy that denies listeners and whole networks. Each listener
+// maps to its owner, such as "edge az1-edge". Networks, and listeners without an owner, come
+// from the setting registration.denied_addresses. A listener on a loopback address is denied
+// on all loopback addresses, and one on an unspecified address on every address. Unspecified,
+// multicast and link-local addresses and metadata services are always denied.
 func NewAddressPolicy(listeners map[netip.AddrPort]string, networks ...netip.Prefix) *AddressPolicy {
 	p := &AddressPolicy{
 		listeners: make(map[netip.AddrPort]string, len(listeners)),
@@ -40,15 +39,15 @@ func NewAddressPolicy(listeners map[netip.AddrPort]string, networks ...netip.Pre
 	return p
 }
 
-// Deny returns what is wrong with an address, such as "link-local address"; "" if it is allowed.
+// Deny returns why an address is denied, such as "link-local address", or "" if it is allowed.
 func (p *AddressPolicy) Deny(address string) string {
-	ap, err := parseAddress(address)
-	if err != nil {
+	ap, ok := parseAddress(address)
+	if !ok {
 		return "address without an IP or a port"
 	}
 	reason := p.deny(ap.Addr(), ap.Port())
 	for _, addr := range embedded(ap.Addr()) {
-		if reason == "" && !thisNetwork.Contains(addr) { // zeros are no IPv4 address
+		if reason == "" && !thisNetwork.Contains(addr) { // zeros are not an embedded address
 			reason = p.deny(addr, ap.Port())
 		}
 	}
@@ -63,7 +62,7 @@ func (p *AddressPolicy) deny(addr netip.Addr, port uint16) string {
 		return "multicast or broadcast address"
 	case addr.IsLinkLocalUnicast():
 		return "link-local address"
-	case isMetadata(addr):
+	case inAny(metadata, addr):
 		return "metadata service"
 	}
 	owner, found := p.listeners[netip.AddrPortFrom(addr, port)]
@@ -76,14 +75,14 @@ func (p *AddressPolicy) deny(addr netip.Addr, port uint16) string {
 	switch {
 	case owner != "":
 		return "listener of " + owner
-	case found, slices.ContainsFunc(p.networks, func(n netip.Prefix) bool { return n.Contains(addr) }):
+	case found, inAny(p.networks, addr):
 		return "address in registration.denied_addresses"
 	}
 	return ""
 }
 
 var (
-	thisNetwork = netip.MustParsePrefix("0.0.0.0/8") // Linux takes 0.0.0.0 for itself
+	thisNetwork = netip.MustParsePrefix("0.0.0.0/8") // Linux connects 0.0.0.0 to the local machine
 	broadcast   = netip.MustParseAddr("255.255.255.255")
 
 	// metadata services outside the link-local ranges.
@@ -111,11 +110,11 @@ var (
 	teredo     = netip.MustParsePrefix("2001::/32")      // RFC 4380
 )
 
-func isMetadata(addr netip.Addr) bool {
-	return slices.ContainsFunc(metadata, func(p netip.Prefix) bool { return p.Contains(addr) })
+func inAny(networks []netip.Prefix, addr netip.Addr) bool {
+	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// embedded lists the IPv4 addresses that a translator or a tunnel may make of an IPv6 address.
+// embedded returns the IPv4 addresses that a translator or tunnel may derive from an address.
 func embedded(addr netip.Addr) (list []netip.Addr) {
 	if addr.Is4() || addr.IsLoopback() || addr.IsUnspecified() {
 		return nil
@@ -124,9 +123,9 @@ func embedded(addr netip.Addr) (list []netip.Addr) {
 	at := func(w, x, y, z int) { list = append(list, netip.AddrFrom4([4]byte{b[w], b[x], b[y], b[z]})) }
 	last := netip.AddrFrom4([4]byte(b[12:]))
 	switch {
-	case slices.ContainsFunc(endsWithIPv4, func(p netip.Prefix) bool { return p.Contains(addr) }),
+	case inAny(endsWithIPv4, addr),
 		b[8]&^2 == 0 && b[9] == 0 && b[10] == 0x5e && b[11] == 0xfe, // ISATAP, RFC 5214
-		last == linkLocalMetadata || isMetadata(last):               // perhaps by a NAT64 prefix of the network's own
+		last == linkLocalMetadata || inAny(metadata, last):          // perhaps behind a network-specific NAT64 prefix
 		list = append(list, last)
 	case localNAT64.Contains(addr): // with a prefix of 48, 56, 64 or 96 bits
 		at(6, 7, 9, 10)

@@ -2,6 +2,7 @@ package federation
 
 import (
 	"cmp"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,18 +13,16 @@ import (
 type CatalogOptions struct {
 	// Self is this edge's id: records of this observer win over all others.
 	Self string
-	// NewRuntime makes the runtime of a new endpoint. It is called while the
-	// catalog is locked, so it must not block nor call the catalog.
+	// NewRuntime creates the runtime of a new endpoint. It is called with the catalog locked,
+	// so it must neither block nor call the catalog.
 	NewRuntime func(*Instance) Runtime
-	// Elsewhere reports whether the instances of a zone are in another network, which this edge
-	// does not connect to. Listeners that it knows of say nothing about their addresses then.
-	// Optional.
+	// Elsewhere reports whether a zone is in a separate network, which this edge does not
+	// connect to. The known listeners are then not denied in that zone. Optional.
 	Elsewhere func(zone string) bool
-	// OnDenied is called when an endpoint appears whose address is denied, or becomes so.
-	// Optional.
+	// OnDenied is called when an endpoint's address is first denied. Optional.
 	OnDenied func(i *Instance, reason string)
-	// RecordTTL is how long a health record counts after it was received:
-	// three missed refreshes.
+	// RecordTTL is how long a health record is valid after its arrival: three missed
+	// refreshes.
 	RecordTTL time.Duration
 }
 
@@ -31,17 +30,16 @@ type CatalogOptions struct {
 type Change struct {
 	// Put is the instance written; nil for a delete.
 	Put *Instance
-	// Key is what was deleted, when Put is nil.
+	// Key names the deleted instance if Put is nil.
 	Key Key
 	// Revision is etcd's revision of the event.
 	Revision int64
 }
 
-// Catalog folds facts from the registry and evidence from gossip and from this
-// edge's own monitor into the [Snapshot] that requests are decided on. The
-// registry decides what exists, evidence decides health; neither deletes the
-// other's facts. It is safe for concurrent use; readers of the snapshot never
-// wait.
+// Catalog combines instances from the registry with health records from gossip and from this
+// edge's monitor into the [Snapshot] that requests are routed by. The registry decides what
+// exists, the records decide health, and neither deletes the other's facts. It is safe for
+// concurrent use, and readers of the snapshot never wait.
 type Catalog struct {
 	opts CatalogOptions
 
@@ -50,7 +48,7 @@ type Catalog struct {
 	always  *AddressPolicy                // denies what every policy denies
 
 	mu       sync.Mutex
-	evidence map[Key][]HealthRecord // mu; at most one record an observer
+	evidence map[Key][]HealthRecord // mu; at most one record per observer
 	local    map[string][]Key       // mu; by source
 	subs     []*Subscription        // mu
 }
@@ -63,7 +61,7 @@ func NewCatalog(opts CatalogOptions) *Catalog {
 		local:    make(map[string][]Key),
 		always:   NewAddressPolicy(nil),
 	}
-	c.current.Store(&Snapshot{services: newServiceShards()})
+	c.current.Store(&Snapshot{seed: maphash.MakeSeed(), services: new(serviceShards)})
 	c.policy.Store(c.always)
 	return c
 }
@@ -71,19 +69,16 @@ func NewCatalog(opts CatalogOptions) *Catalog {
 // Snapshot returns the current view, never nil.
 func (c *Catalog) Snapshot() *Snapshot { return c.current.Load() }
 
-// Replace makes all the registry's instances, read at one etcd revision, the
-// whole of what exists; what is not among them is gone. Facts of local sources
-// stay.
+// Replace replaces all registered instances with a list that was read at one etcd revision.
+// Instances of local sources stay.
 func (c *Catalog) Replace(all []*Instance, revision int64) {
-	c.mu.Lock()
-	old := c.current.Load()
-	p := c.newPatch(old)
+	p := c.begin()
 	p.revision = revision
 	listed := make(map[string][]*Instance)
 	for _, i := range all {
 		listed[i.Service] = append(listed[i.Service], i)
 	}
-	for _, name := range old.Services() {
+	for _, name := range p.old.Services() {
 		if _, still := listed[name]; !still && !c.isLocal(name) {
 			p.replaceService(name, nil)
 		}
@@ -91,14 +86,13 @@ func (c *Catalog) Replace(all []*Instance, revision int64) {
 	for name, instances := range listed {
 		p.replaceService(name, instances)
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// Apply folds a batch of watch events in. A change that is not newer than what
-// is known of its key is ignored, so events may come twice.
+// Apply applies a batch of watch events. It ignores a change that is not newer than the known
+// revision of its key, so events may be delivered twice.
 func (c *Catalog) Apply(changes []Change, revision int64) {
-	c.mu.Lock()
-	p := c.newPatch(c.current.Load())
+	p := c.begin()
 	for _, change := range changes {
 		if change.Put != nil {
 			p.put(change.Put)
@@ -107,28 +101,25 @@ func (c *Catalog) Apply(changes []Change, revision int64) {
 		}
 	}
 	p.revision = max(p.revision, revision)
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// Anticipate shows an [InstanceUpdate] before the registry confirms it: i is the
-// instance as it is known but for that. Any newer revision of it, or its end, takes
-// its place. It is outside the digest.
+// Anticipate shows an [InstanceUpdate] before the registry confirms it. i is the known
+// instance with the update applied. A newer revision or a delete replaces it. The digest does
+// not change.
 func (c *Catalog) Anticipate(i *Instance) {
-	c.mu.Lock()
-	p := c.newPatch(c.current.Load())
+	p := c.begin()
 	if known := p.peek(i.Key); known != nil && known.Revision == i.Revision &&
 		(known.Draining != i.Draining || known.Failed != i.Failed || known.Weight != i.Weight) {
 		p.set(i)
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// ReplaceLocal makes instances the whole of what a source of this edge alone
-// (DNS upstreams) knows. They are outside the digest. Their service names
-// contain a ":", which no registered service's can.
+// ReplaceLocal replaces the instances of a source that only this edge uses, such as a DNS
+// upstream. They are not part of the digest. See [Key.Local] for their service names.
 func (c *Catalog) ReplaceLocal(source string, instances []*Instance) {
-	c.mu.Lock()
-	p := c.newPatch(c.current.Load())
+	p := c.begin()
 	for _, key := range c.local[source] {
 		if !slices.ContainsFunc(instances, func(i *Instance) bool { return i.Key == key }) {
 			p.drop(key)
@@ -143,16 +134,14 @@ func (c *Catalog) ReplaceLocal(source string, instances []*Instance) {
 	if len(keys) == 0 {
 		delete(c.local, source)
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// SetAddressPolicy replaces the policy that says which endpoints get neither requests nor
-// probes, whatever their source. It counts for all endpoints at once. Without it, no listener
-// is denied.
+// SetAddressPolicy replaces the address policy and applies it to all endpoints at once,
+// whatever their source. Until the first call, no listener is denied.
 func (c *Catalog) SetAddressPolicy(policy *AddressPolicy) {
-	c.mu.Lock()
+	p := c.begin()
 	c.policy.Store(policy)
-	p := c.newPatch(c.current.Load())
 	for _, name := range p.old.Services() {
 		for _, e := range p.old.Service(name).Endpoints {
 			if e.Denied() != (c.DenyAddress(e.Zone, e.Address) != "") {
@@ -160,11 +149,10 @@ func (c *Catalog) SetAddressPolicy(policy *AddressPolicy) {
 			}
 		}
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// DenyAddress returns why an endpoint of a zone with an address would get neither requests nor
-// probes; "" if it would. See [AddressPolicy.Deny].
+// DenyAddress returns why an address in a zone is denied, or "". See [AddressPolicy.Deny].
 func (c *Catalog) DenyAddress(zone, address string) string {
 	if c.opts.Elsewhere != nil && c.opts.Elsewhere(zone) {
 		return c.always.Deny(address)
@@ -183,8 +171,7 @@ func (c *Catalog) isLocal(service string) bool {
 	return false
 }
 
-// PutEdge folds in what is known of an edge. The evidence of a dead or departed
-// edge is dropped.
+// PutEdge adds or updates an edge. If the edge is dead or has left, its records are dropped.
 func (c *Catalog) PutEdge(edge Edge) {
 	if edge.Status == EdgeDead || edge.Status == EdgeLeft {
 		c.ForgetObserver(edge.ID)
@@ -192,15 +179,14 @@ func (c *Catalog) PutEdge(edge Edge) {
 	c.changeEdges(edge.ID, &edge)
 }
 
-// RemoveEdge forgets an edge and its evidence.
+// RemoveEdge forgets an edge and its records.
 func (c *Catalog) RemoveEdge(id string) {
 	c.ForgetObserver(id)
 	c.changeEdges(id, nil)
 }
 
 func (c *Catalog) changeEdges(id string, edge *Edge) {
-	c.mu.Lock()
-	p := c.newPatch(c.current.Load())
+	p := c.begin()
 	edges := slices.Clone(p.old.Edges)
 	n, found := slices.BinarySearchFunc(edges, id, func(e Edge, id string) int { return cmp.Compare(e.ID, id) })
 	refold := true
@@ -222,28 +208,26 @@ func (c *Catalog) changeEdges(id string, edge *Edge) {
 			p.refold(key)
 		}
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// observes reports whether the edge's silence means that its zone is well.
+// observes reports whether the edge would report unhealthy instances in its zone.
 func (e *Edge) observes() bool { return e.Status == EdgeAlive || e.Status == EdgeSuspect }
 
-// ObserveHealth folds records in. A record that is not newer than the one held
-// of its observer only keeps that one fresh when it repeats it. A record of an
-// instance that is not registered (yet) is held for its time.
+// ObserveHealth stores health records. A repeated record renews its TTL, and an older one is
+// ignored. A record on an instance that is not registered yet is kept until it expires.
 func (c *Catalog) ObserveHealth(now time.Time, records ...HealthRecord) {
-	c.mu.Lock()
-	p := c.newPatch(c.current.Load())
+	p := c.begin()
 	for _, r := range records {
 		r.Received = now
 		if c.keep(r) {
 			p.refold(r.Subject)
 		}
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// keep stores a record and reports whether it says anything new. Held under mu.
+// keep stores a record and reports whether status or percent changed. The caller holds mu.
 func (c *Catalog) keep(r HealthRecord) bool {
 	held := c.evidence[r.Subject]
 	n := slices.IndexFunc(held, func(h HealthRecord) bool { return h.Observer == r.Observer })
@@ -264,15 +248,13 @@ func (c *Catalog) ForgetObserver(edge string) {
 	c.dropRecords(func(r HealthRecord) bool { return r.Observer == edge })
 }
 
-// Expire drops the records received longer than RecordTTL before now: what
-// they said becomes unknown, not unhealthy.
+// Expire drops the records older than RecordTTL. Their subjects become unknown, not unhealthy.
 func (c *Catalog) Expire(now time.Time) {
 	c.dropRecords(func(r HealthRecord) bool { return now.Sub(r.Received) > c.opts.RecordTTL })
 }
 
 func (c *Catalog) dropRecords(drop func(HealthRecord) bool) {
-	c.mu.Lock()
-	p := c.newPatch(c.current.Load())
+	p := c.begin()
 	for key, held := range c.evidence {
 		kept := slices.DeleteFunc(held, drop)
 		if len(kept) == len(held) {
@@ -285,19 +267,19 @@ func (c *Catalog) dropRecords(drop func(HealthRecord) bool) {
 		}
 		p.refold(key)
 	}
-	c.finish(p) // unlocks
+	c.commit(p)
 }
 
-// Evidence returns the records held on an instance, this edge's own included.
+// Evidence returns the records on an instance, including this edge's own.
 func (c *Catalog) Evidence(key Key) []HealthRecord {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.evidence[key])
 }
 
-// finish makes the patch the current snapshot, unlocks the catalog, closes the
-// runtimes that are gone and tells the subscribers.
-func (c *Catalog) finish(p *patch) {
+// commit publishes a patch and unlocks the catalog. It then closes the runtimes of removed
+// endpoints and notifies the subscribers.
+func (c *Catalog) commit(p *patch) {
 	next, changed := p.snapshot()
 	if next == nil {
 		c.mu.Unlock()

@@ -12,13 +12,13 @@ import (
 	"sync"
 )
 
-// clockBlock is how many ticks are reserved on disk at a time: those of ten minutes
-// in a federation with 100 writes a second. A crash skips what is left of a block,
-// which costs nothing: stamps need to grow, not to be dense.
+// clockBlock is how many ticks are reserved on disk at a time: ten minutes' worth at 100
+// writes a second. A crash skips the rest of a block, which is harmless, because stamps only
+// need to grow.
 const clockBlock = 1 << 16
 
-// maxWitnessed is the latest time that is taken from others. A later one is no edge's:
-// a clock that went on from there would soon begin again at 0.
+// maxWitnessed is the latest time accepted from others. No edge reaches a later one, and a
+// clock that continued from there could wrap around.
 const maxWitnessed = 1 << 63
 
 // ErrClockJump is wrapped by the error of [Clock.WitnessBounded].
@@ -40,10 +40,10 @@ type Clock struct {
 	reserved uint64 // mu; stamps up to here may be minted without a write
 }
 
-// OpenClock returns the clock of the edge called origin, going on above the
-// high-water mark in the file at path, which is made where there is none. An
-// empty path keeps the mark in memory. A file that holds anything but a number
-// is an error: going on from zero could mint a stamp twice.
+// OpenClock returns the clock of the edge with the id origin. It continues above the
+// high-water mark in the file at path, which is created when needed. An empty path keeps the
+// mark in memory. A file without a valid number is an error, because starting from zero could
+// mint a stamp twice.
 func OpenClock(origin, path string) (*Clock, error) {
 	c := &Clock{origin: origin, path: path, low: make(chan struct{}, 1)}
 	if path == "" {
@@ -64,8 +64,8 @@ func OpenClock(origin, path string) (*Clock, error) {
 	return c, nil
 }
 
-// Run reserves stamps ahead of their use until ctx ends, and returns nil. An error
-// is returned by the Tick that finds no stamp reserved.
+// Run reserves stamps in advance until ctx ends, and returns nil. If reserving fails, the
+// first Tick without a reserved stamp returns the error.
 func (c *Clock) Run(ctx context.Context) error {
 	for {
 		_ = c.reserve()
@@ -77,8 +77,7 @@ func (c *Clock) Run(ctx context.Context) error {
 	}
 }
 
-// Tick mints the next stamp. It fails when the mark cannot be written, and
-// then no stamp is given out.
+// Tick mints the next stamp. It fails if the mark cannot be written.
 func (c *Clock) Tick() (Stamp, error) {
 	for {
 		if stamp, ok := c.mint(); ok {
@@ -113,11 +112,10 @@ func (c *Clock) unlock() {
 	}
 }
 
-// isLow reports whether less than half a block is reserved. Held under mu.
+// isLow reports whether less than half a block is reserved. The caller holds mu.
 func (c *Clock) isLow() bool { return c.reserved < c.now+clockBlock/2 }
 
-// Witness moves the clock up to a time that etcd holds, unless nobody can have
-// minted it: above 2^63, it is ignored.
+// Witness advances the clock to a time read from etcd. It ignores times above 2^63.
 func (c *Clock) Witness(lamport uint64) {
 	if lamport > maxWitnessed {
 		return
@@ -127,10 +125,9 @@ func (c *Clock) Witness(lamport uint64) {
 	c.now = max(c.now, lamport)
 }
 
-// WitnessBounded moves the clock up to a time that came by gossip or in a
-// replay, unless it lies more than maxJump ahead: one peer's broken clock must
-// not push everybody's to the end of the range. The error wraps
-// [ErrClockJump].
+// WitnessBounded advances the clock to a time from gossip or a replay. If the time is more
+// than maxJump ahead, it returns an error that wraps [ErrClockJump]: one broken clock must not
+// push all others to the end of the range.
 func (c *Clock) WitnessBounded(lamport, maxJump uint64) error {
 	c.mu.Lock()
 	defer c.unlock()
@@ -141,7 +138,7 @@ func (c *Clock) WitnessBounded(lamport, maxJump uint64) error {
 	return nil
 }
 
-// Now is the clock's time: the highest minted or witnessed.
+// Now returns the highest time minted or witnessed.
 func (c *Clock) Now() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,6 +2,7 @@ package federation
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,35 +11,32 @@ import (
 	"strings"
 )
 
-// Schema is the version of the stored form that this program writes. It reads
-// that one and the older ones; a newer minor addition shows as unknown fields,
-// which are kept, and only an incompatible change raises the number.
+// Schema is the version of the stored form that this program writes. It also reads older
+// versions. Only an incompatible change raises the number: older programs keep new fields as
+// unknown fields.
 const Schema = 1
 
 // ErrSchema is wrapped by the error for a value of a newer schema.
 var ErrSchema = errors.New("value has a newer schema than this program reads")
 
-// storedInstance is Instance without its JSON methods, plus the version.
+// storedInstance is the stored form of an instance.
 type storedInstance struct {
 	Schema int `json:"schema"`
 	*instanceFields
+	Stamp StoredStamp `json:"stamp"` // hides the instance's
 }
 
 type instanceFields Instance
 
-// EncodeInstance returns the stored form: JSON with the schema version, the
-// instance's own fields and the unknown fields it came with. Revision and
-// Fingerprint are etcd's, not part of it.
+// EncodeInstance returns the stored form: JSON with the schema version, the instance's fields
+// and its unknown fields. Revision and Fingerprint are not stored.
 func EncodeInstance(i *Instance) ([]byte, error) { return EncodeAttributed(i, Attribution{}) }
 
 // EncodeAttributed is [EncodeInstance] with the attribution of the write.
 func EncodeAttributed(i *Instance, by Attribution) ([]byte, error) {
 	plain := *i
 	plain.Revision = 0
-	data, err := marshal(struct {
-		storedInstance
-		Stamp StoredStamp `json:"stamp"` // hides the instance's
-	}{storedInstance{Schema, (*instanceFields)(&plain)}, StoredStamp{i.Stamp, by}})
+	data, err := marshal(storedInstance{Schema, (*instanceFields)(&plain), StoredStamp{i.Stamp, by}})
 	if err != nil {
 		return nil, fmt.Errorf("encode instance %s: %w", i.Key, err)
 	}
@@ -57,7 +55,7 @@ func EncodeAttributed(i *Instance, by Attribution) ([]byte, error) {
 	return marshal(all)
 }
 
-// marshal is [json.Marshal] without escapes for HTML, which take six bytes for one.
+// marshal is [json.Marshal] without HTML escapes, which turn one byte into six.
 func marshal(value any) ([]byte, error) {
 	var data bytes.Buffer
 	encoder := json.NewEncoder(&data)
@@ -71,8 +69,17 @@ func marshal(value any) ([]byte, error) {
 func DecodeInstance(data []byte) (*Instance, error) {
 	i := new(Instance)
 	stored := storedInstance{instanceFields: (*instanceFields)(i)}
-	if err := json.Unmarshal(data, &stored); err != nil {
-		return nil, fmt.Errorf("decode instance: %w", err)
+	// Nearly all values have no unknown field, and then one strict pass is enough.
+	strict := json.NewDecoder(bytes.NewReader(data))
+	strict.DisallowUnknownFields()
+	if strict.Decode(&stored) != nil || strict.InputOffset() != int64(len(data)) {
+		if err := cmp.Or(json.Unmarshal(data, &stored), json.Unmarshal(data, &i.Unknown)); err != nil {
+			return nil, fmt.Errorf("decode instance: %w", err)
+		}
+		maps.DeleteFunc(i.Unknown, func(name string, _ json.RawMessage) bool { return storedFields[strings.ToLower(name)] })
+		if len(i.Unknown) == 0 {
+			i.Unknown = nil
+		}
 	}
 	if stored.Schema > Schema {
 		return nil, fmt.Errorf("decode instance: %w: %d, newest known %d", ErrSchema, stored.Schema, Schema)
@@ -80,85 +87,18 @@ func DecodeInstance(data []byte) (*Instance, error) {
 	if stored.Schema < 1 {
 		return nil, fmt.Errorf("decode instance: schema version %d", stored.Schema)
 	}
-	i.Revision, i.Fingerprint = 0, Fingerprint{}
-	var err error
-	i.Unknown, err = unknownFields(data)
-	return i, err
+	i.Stamp, i.Revision = stored.Stamp.Stamp, 0
+	return i, nil
 }
 
-// unknownFields returns the top-level members that the stored form has no
-// field for, nil when there are none. Values nearly always have none, so they
-// are walked over first, without building a map; data is valid JSON.
-func unknownFields(data []byte) (map[string]json.RawMessage, error) {
-	if onlyKnownFields(data) {
-		return nil, nil
-	}
-	var all map[string]json.RawMessage
-	if err := json.Unmarshal(data, &all); err != nil {
-		return nil, fmt.Errorf("decode instance: %w", err)
-	}
-	maps.DeleteFunc(all, func(name string, _ json.RawMessage) bool {
-		_, ours := storedFields[strings.ToLower(name)]
-		return ours
-	})
-	if len(all) == 0 {
-		return nil, nil
-	}
-	return all, nil
-}
-
-// onlyKnownFields walks a valid JSON object and reports whether each of its
-// own members is spelled exactly as a field of the stored form.
-func onlyKnownFields(data []byte) bool {
-	depth, isName := 0, false
-	for i := 0; i < len(data); i++ {
-		switch data[i] {
-		case '{', '[':
-			depth++
-			isName = depth == 1
-		case '}', ']':
-			depth--
-		case ',':
-			isName = depth == 1
-		case ':':
-			isName = false
-		case '"':
-			start := i + 1
-			for i++; i < len(data) && data[i] != '"'; i++ {
-				if data[i] == '\\' {
-					i++
-				}
-			}
-			if isName && depth == 1 {
-				if _, ours := storedFields[string(data[start:min(i, len(data))])]; !ours {
-					return false
-				}
-			}
+// storedFields are the JSON names of the stored form. They are in lower case, because
+// encoding/json ignores case.
+var storedFields = func() map[string]bool {
+	names := make(map[string]bool)
+	for _, f := range reflect.VisibleFields(reflect.TypeFor[storedInstance]()) {
+		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); !f.Anonymous && name != "-" {
+			names[strings.ToLower(name)] = true
 		}
 	}
-	return true
-}
-
-// storedFields are the JSON names of the stored form in lower case and as
-// spelled: encoding/json matches them in any case, and what it took must not
-// be kept as unknown as well.
-var storedFields = func() map[string]struct{} {
-	names := map[string]struct{}{"schema": {}}
-	var collect func(t reflect.Type)
-	collect = func(t reflect.Type) {
-		for n := range t.NumField() {
-			f := t.Field(n)
-			if f.Anonymous {
-				collect(f.Type)
-				continue
-			}
-			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if name != "-" {
-				names[name] = struct{}{}
-				names[strings.ToLower(name)] = struct{}{}
-			}
-		}
-	}
-	collect(reflect.TypeFor[Instance]())
 	return names
 }()

@@ -1,13 +1,13 @@
 package federation
 
-// fold judges an instance. One with a denied address, or that has reported its
-// own failure, is unhealthy. Else the evidence held decides: own fresh evidence
-// wins, else the edge of the instance's zone, else the majority of the other
-// observers, else nothing is known and it is usable.
+// fold judges an instance's health. An instance with a denied address, or one that has
+// reported its own failure, is unhealthy. Otherwise this edge's own record decides, then the
+// edges in the instance's zone, then the majority of the other observers. Without any record
+// the instance is usable.
 //
-// Only deviations are gossiped, so the silence of a live edge about its own
-// zone is evidence that the instance is well: without that rule, one far
-// observer with a broken path would decide for everybody.
+// Only records that are not healthy are gossiped. So if a live edge reports nothing on an
+// instance in its zone, the instance counts as healthy. Without that rule, one distant
+// observer with a broken network path would decide for all edges.
 func (p *patch) fold(i *Instance) Health {
 	if p.catalog.DenyAddress(i.Zone, i.Address) != "" {
 		return Health{Status: Unhealthy, Source: SourceAddress}
@@ -82,7 +82,7 @@ func (t *tally) add(r *HealthRecord) {
 	}
 }
 
-// health is unhealthy only when more than half say so: a tie is usable.
+// health returns unhealthy only if more than half of the observers say so.
 func (t *tally) health(source HealthSource) Health {
 	switch {
 	case 2*t.unhealthy > t.count:
@@ -93,7 +93,7 @@ func (t *tally) health(source HealthSource) Health {
 	return Health{Status: Healthy, Percent: 100, Source: source}
 }
 
-// percent is a record's share within its range: records come from strangers.
+// percent returns a record's Percent, clamped because the record may come from the network.
 func percent(r *HealthRecord) uint8 {
 	switch r.Status {
 	case Healthy:

@@ -2,11 +2,10 @@ package federation
 
 import "time"
 
-// HealthStatus is what one observer, or the fold of all, says of an endpoint.
+// HealthStatus is an endpoint's health, according to one observer or to all combined.
 type HealthStatus uint8
 
-// The states. Unknown is not unhealthy: an endpoint nobody has an opinion of
-// is usable.
+// The states. An endpoint whose health is unknown is usable.
 const (
 	HealthUnknown HealthStatus = iota
 	Healthy
@@ -18,27 +17,30 @@ const (
 
 var healthNames = [...]string{"unknown", "healthy", "recovering", "unhealthy"}
 
-// String is the name used by the API.
-func (s HealthStatus) String() string {
-	if int(s) >= len(healthNames) {
-		return "unknown"
+// String returns the name used by the API.
+func (s HealthStatus) String() string { return nameOf(s, healthNames[:]) }
+
+// nameOf returns the name of an enum value. An invalid value gets the name of the zero value.
+func nameOf[T ~uint8](value T, names []string) string {
+	if int(value) >= len(names) {
+		value = 0
 	}
-	return healthNames[s]
+	return names[value]
 }
 
-// Health is the folded judgement on an endpoint.
+// Health is the result of combining all records on an endpoint.
 type Health struct {
 	Status HealthStatus
-	// Percent is the share of its weight it gets while Recovering, 1 to 100.
+	// Percent is the share of its weight that a Recovering endpoint gets, 1 to 100.
 	Percent uint8
 	// Source says whose evidence decided.
 	Source HealthSource
 }
 
-// Usable reports whether requests may be sent there.
+// Usable reports whether the health allows requests.
 func (h Health) Usable() bool { return h.Status != Unhealthy }
 
-// HealthSource is whose evidence decided a fold.
+// HealthSource says whose evidence decided an endpoint's health.
 type HealthSource uint8
 
 // The sources.
@@ -47,22 +49,17 @@ const (
 	SourceOwn                          // this edge's own probes and requests
 	SourceZone                         // the edge of the instance's zone
 	SourceMajority                     // most of the other fresh observers
-	SourceInstance                     // its own report that it has failed
+	SourceInstance                     // the instance's own report that it has failed
 	SourceAddress                      // the address policy, which denies its address
 )
 
 var sourceNames = [...]string{"none", "own", "zone", "majority", "instance", "address"}
 
-// String is the name used by the API.
-func (s HealthSource) String() string {
-	if int(s) >= len(sourceNames) {
-		return "none"
-	}
-	return sourceNames[s]
-}
+// String returns the name used by the API.
+func (s HealthSource) String() string { return nameOf(s, sourceNames[:]) }
 
-// OtherProtocol ends the reason of an instance that does not speak the protocol that it is
-// registered with.
+// OtherProtocol is the suffix of the reason if an instance does not speak its registered
+// protocol.
 const OtherProtocol = "response in another protocol"
 
 // MaxReason bounds [HealthRecord.Reason], in bytes.
@@ -79,14 +76,14 @@ type HealthRecord struct {
 	Seq         uint64
 	Status      HealthStatus
 	Percent     uint8
-	// Reason says why the instance is not healthy, for people: what was asked and
-	// what came back, as in "GET /healthz: 404". Printable ASCII, at most [MaxReason] bytes.
+	// Reason tells people why the instance is not healthy, as in "GET /healthz: 404". It is
+	// printable ASCII of at most [MaxReason] bytes.
 	Reason string
-	// Answers: it has answered this edge's last probe, be it with an error, so its program runs.
-	// Other edges are not told.
+	// Answers is set if the instance responded to this edge's last probe, even with an error,
+	// so its program is running. It is not gossiped.
 	Answers bool
-	// Received is when this edge got the record, by its own clock; records
-	// age by it, never by a time that somebody else wrote.
+	// Received is when the record arrived, by this edge's clock. Expiry never depends on
+	// another machine's clock.
 	Received time.Time
 }
 

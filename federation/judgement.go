@@ -5,19 +5,18 @@ import (
 	"slices"
 )
 
-// Judgement is an endpoint's health for people: whose evidence decided, and who sees it
-// differently.
+// Judgement explains an endpoint's health: whose evidence decided, and which edges disagree.
 type Judgement struct {
 	Health
-	// Reason says why the endpoint is not healthy, and Observer whose evidence that is; of
-	// several edges, the first. Observer is empty if the instance itself has reported it.
+	// Reason says why the endpoint is not healthy. Observer is the edge that reported it, the
+	// one with the lowest id if there are several. It is empty if no edge's record decided.
 	Observer, Reason string
-	// Others are the records with another status, by edge.
+	// Others are the records with a different status, sorted by edge.
 	Others []HealthRecord
 }
 
-// Judgement returns the judgement on an endpoint. One that nobody has evidence on is healthy
-// if an edge of its zone lives, since that would say otherwise.
+// Judgement explains an endpoint's health. An endpoint without records is healthy if an edge
+// of its zone is alive, because that edge would report a problem.
 func (c *Catalog) Judgement(e *Endpoint) Judgement {
 	edges, self := c.Snapshot().Edges, c.opts.Self
 	j := Judgement{Health: e.Health}

@@ -1,21 +1,23 @@
 package federation
 
 import (
+	"cmp"
+	"maps"
 	"slices"
+	"strings"
 )
 
-// patch is the next snapshot in the making. It copies the endpoint list of a
-// service when it first touches it, and nothing of the others. It is used
-// while its catalog is locked.
+// patch builds the next snapshot while the catalog is locked. It copies a service's endpoint
+// list when it first changes that service, and shares the others.
 type patch struct {
 	catalog  *Catalog
 	old      *Snapshot
 	revision int64
 	digest   Fingerprint
 	edges    []Edge
-	views    map[string]*ServiceView // touched
-	gone     []Runtime               // nil for endpoints that were denied
-	denied   []denial                // newly
+	views    map[string]*ServiceView // the changed services
+	gone     []Runtime               // of removed endpoints; nil for denied ones
+	denied   []denial                // newly denied endpoints
 }
 
 type denial struct {
@@ -23,11 +25,14 @@ type denial struct {
 	reason   string
 }
 
-func (c *Catalog) newPatch(old *Snapshot) *patch {
+// begin locks the catalog and returns an empty patch. commit unlocks it.
+func (c *Catalog) begin() *patch {
+	c.mu.Lock()
+	old := c.current.Load()
 	return &patch{catalog: c, old: old, revision: old.Revision, digest: old.Digest, edges: old.Edges}
 }
 
-// view returns the service's view to change, copied from the old snapshot.
+// view returns a writable copy of a service's view.
 func (p *patch) view(name string) *ServiceView {
 	if v := p.views[name]; v != nil {
 		return v
@@ -37,7 +42,7 @@ func (p *patch) view(name string) *ServiceView {
 	}
 	v := &ServiceView{Name: name}
 	if old := p.old.Service(name); old != nil {
-		v.Revision, v.Unhealthy = old.Revision, old.Unhealthy
+		v.Unhealthy = old.Unhealthy
 		v.Endpoints = make([]*Endpoint, len(old.Endpoints), len(old.Endpoints)+1)
 		copy(v.Endpoints, old.Endpoints)
 	}
@@ -45,22 +50,12 @@ func (p *patch) view(name string) *ServiceView {
 	return v
 }
 
-// peek returns the endpoint as the patch has it so far, without copying.
+// peek returns an endpoint with the changes so far, or nil. It copies nothing.
 func (p *patch) peek(key Key) *Endpoint {
-	v := p.views[key.Service]
-	if v == nil {
-		v = p.old.Service(key.Service)
-	}
-	if v == nil {
-		return nil
-	}
-	if n, found := v.find(key.ID); found {
-		return v.Endpoints[n]
-	}
-	return nil
+	return cmp.Or(p.views[key.Service], p.old.Service(key.Service)).endpoint(key.ID)
 }
 
-// put folds in a registered instance unless something newer is known.
+// put stores a registered instance unless a newer revision is known.
 func (p *patch) put(i *Instance) {
 	known := p.peek(i.Key)
 	if known == nil && i.Revision <= p.old.Revision || known != nil && i.Revision <= known.Revision {
@@ -69,26 +64,20 @@ func (p *patch) put(i *Instance) {
 	p.set(i)
 }
 
-// set makes i what is known of its key.
+// set stores an instance unconditionally.
 func (p *patch) set(i *Instance) {
 	v := p.view(i.Service)
 	n, found := v.find(i.ID)
-	var before *Endpoint
-	if found {
-		before = v.Endpoints[n]
+	if !found {
+		v.Endpoints = slices.Insert(v.Endpoints, n, nil)
 	}
-	e := p.endpoint(i, before)
-	if found {
-		v.Endpoints[n] = e
-	} else {
-		v.Endpoints = slices.Insert(v.Endpoints, n, e)
-	}
-	p.account(v, before, e)
+	before := v.Endpoints[n]
+	v.Endpoints[n] = p.endpoint(i, before)
+	p.account(v, before, v.Endpoints[n])
 }
 
-// endpoint makes the endpoint of an instance, keeping the runtime of the one
-// before while the address and the protocol are the same. One whose address is
-// denied has none, so that nothing can be sent to it.
+// endpoint returns a new endpoint for an instance. It keeps the previous runtime if address
+// and protocol are unchanged. A denied endpoint has no runtime, so nothing can be sent to it.
 func (p *patch) endpoint(i *Instance, before *Endpoint) *Endpoint {
 	e := &Endpoint{Instance: i, Health: p.fold(i)}
 	if before != nil && before.Address == i.Address && before.Protocol == i.Protocol && before.Denied() == e.Denied() {
@@ -106,11 +95,10 @@ func (p *patch) endpoint(i *Instance, before *Endpoint) *Endpoint {
 	return e
 }
 
-// remove folds in a delete unless a newer write is known.
+// remove applies a delete unless a newer revision is known.
 func (p *patch) remove(key Key, revision int64) {
 	if known := p.peek(key); known != nil && known.Revision < revision {
 		p.drop(key)
-		p.views[key.Service].Revision = revision
 	}
 }
 
@@ -126,66 +114,33 @@ func (p *patch) drop(key Key) {
 	p.account(v, before, nil)
 }
 
-// replaceService makes instances all that a service has.
+// replaceService replaces all instances of a service that the patch has not changed yet.
 func (p *patch) replaceService(name string, instances []*Instance) {
-	slices.SortFunc(instances, func(a, b *Instance) int {
-		switch {
-		case a.ID < b.ID:
-			return -1
-		case a.ID > b.ID:
-			return 1
-		}
-		return 0
-	})
-	if p.sameRevisions(name, instances) {
-		return
-	}
-	old := p.view(name).Endpoints
-	v := &ServiceView{Name: name, Endpoints: make([]*Endpoint, 0, len(instances)+1)}
-	p.views[name] = v
-	for _, i := range instances {
-		for len(old) > 0 && old[0].ID < i.ID {
-			p.gone = append(p.gone, old[0].Runtime)
-			p.account(v, old[0], nil)
-			old = old[1:]
-		}
-		var before *Endpoint
-		if len(old) > 0 && old[0].ID == i.ID {
-			before, old = old[0], old[1:]
-		}
-		e := p.endpoint(i, before)
-		v.Endpoints = append(v.Endpoints, e)
-		p.account(v, before, e)
-	}
-	for _, before := range old {
-		p.gone = append(p.gone, before.Runtime)
-		p.account(v, before, nil)
-	}
-	v.Unhealthy = 0
-	for _, e := range v.Endpoints {
-		if e.Health.Status == Unhealthy {
-			v.Unhealthy++
-		}
-	}
-}
-
-// sameRevisions spares a relist that brings nothing new the rebuilding of
-// every service.
-func (p *patch) sameRevisions(name string, instances []*Instance) bool {
+	slices.SortFunc(instances, func(a, b *Instance) int { return strings.Compare(a.ID, b.ID) })
 	old := p.old.Service(name)
-	if old == nil || len(old.Endpoints) != len(instances) {
-		return false
+	if old != nil && slices.EqualFunc(old.Endpoints, instances, func(e *Endpoint, i *Instance) bool {
+		return e.ID == i.ID && e.Revision == i.Revision && e.Fingerprint == i.Fingerprint
+	}) {
+		return // most services are unchanged when the registry is listed again
 	}
-	for n, e := range old.Endpoints {
-		if e.ID != instances[n].ID || e.Revision != instances[n].Revision || e.Fingerprint != instances[n].Fingerprint {
-			return false
+	v := p.view(name)
+	previous := v.Endpoints
+	v.Endpoints = make([]*Endpoint, len(instances))
+	for n, i := range instances {
+		before := old.endpoint(i.ID)
+		v.Endpoints[n] = p.endpoint(i, before)
+		p.account(v, before, v.Endpoints[n])
+	}
+	for _, e := range previous {
+		if v.endpoint(e.ID) == nil {
+			p.gone = append(p.gone, e.Runtime)
+			p.account(v, e, nil)
 		}
 	}
-	return true
 }
 
-// account keeps the sums of the view and of the digest right when an endpoint
-// takes the place of another; either may be nil.
+// account updates the digest and the view's count when one endpoint replaces another. Either
+// may be nil.
 func (p *patch) account(v *ServiceView, before, after *Endpoint) {
 	if before != nil {
 		p.digest = p.digest.Sub(before.Fingerprint)
@@ -195,60 +150,30 @@ func (p *patch) account(v *ServiceView, before, after *Endpoint) {
 	}
 	if after != nil {
 		p.digest = p.digest.Add(after.Fingerprint)
-		v.Revision = max(v.Revision, after.Revision)
 		if after.Health.Status == Unhealthy {
 			v.Unhealthy++
 		}
 	}
 }
 
-// refold judges an instance's health anew.
+// refold judges an instance's health again.
 func (p *patch) refold(key Key) {
-	known := p.peek(key)
-	if known == nil {
-		return
+	if known := p.peek(key); known != nil && p.fold(known.Instance) != known.Health {
+		p.set(known.Instance)
 	}
-	health := p.fold(known.Instance)
-	if health == known.Health {
-		return
-	}
-	v := p.view(key.Service)
-	n, _ := v.find(key.ID)
-	after := &Endpoint{Instance: known.Instance, Health: health, Runtime: known.Runtime}
-	v.Endpoints[n] = after
-	p.account(v, known, after)
 }
 
-// snapshot returns the next snapshot and the names of the services that
-// differ; nil when nothing changed at all.
+// snapshot returns the next snapshot and the names of the changed services, or nil if nothing
+// changed.
 func (p *patch) snapshot() (*Snapshot, []string) {
 	sameEdges := len(p.edges) == len(p.old.Edges) && (len(p.edges) == 0 || &p.edges[0] == &p.old.Edges[0])
 	if len(p.views) == 0 && p.revision == p.old.Revision && sameEdges {
 		return nil, nil
 	}
-	next := &Snapshot{
-		Revision:  p.revision,
-		Digest:    p.digest,
-		Instances: p.old.Instances,
-		Unhealthy: p.old.Unhealthy,
-		Edges:     p.edges,
-		services:  p.old.services,
+	next := *p.old
+	next.Revision, next.Digest, next.Edges = p.revision, p.digest, p.edges
+	if len(p.views) > 0 {
+		next.replaceServices(p.views)
 	}
-	if len(p.views) == 0 {
-		return next, nil
-	}
-	views := make([]*ServiceView, 0, len(p.views))
-	names := make([]string, 0, len(p.views))
-	for name, v := range p.views {
-		views = append(views, v)
-		names = append(names, name)
-		next.Instances += len(v.Endpoints)
-		next.Unhealthy += v.Unhealthy
-		if old := p.old.Service(name); old != nil {
-			next.Instances -= len(old.Endpoints)
-			next.Unhealthy -= old.Unhealthy
-		}
-	}
-	next.services = p.old.services.with(views)
-	return next, names
+	return &next, slices.Collect(maps.Keys(p.views))
 }

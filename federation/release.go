@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Selector picks instances of a service by version and tags: all that it
-// names must match. The zero Selector matches every instance.
+// Selector selects the instances of a service that have its version and all its tags. The zero
+// Selector matches every instance.
 type Selector struct {
 	Version string            `json:"version,omitempty" yaml:"version"`
 	Tags    map[string]string `json:"tags,omitempty" yaml:"tags"`
@@ -39,39 +39,37 @@ func (s Selector) String() string {
 	return cmp.Or(strings.Join(words, ","), "all")
 }
 
-// Fallback is what a tagged request gets where no canary is usable.
+// Fallback decides what a tagged request gets if no canary is usable.
 type Fallback string
 
 // The fallbacks.
 const (
 	// Strict ends the ladder after the canaries: 503 with the reason.
 	Strict Fallback = "strict"
-	// Permissive goes on to the baseline.
+	// Permissive continues with the baseline.
 	Permissive Fallback = "permissive"
 )
 
-// Release is a tag, the subset that it selects in each service it covers, and
-// how it falls back.
+// Release selects one subset in each service that it covers.
 type Release struct {
-	// Name is the tag: the value of x-release-tag.
+	// Name is the release tag: the value of x-release-tag.
 	Name string `json:"name"`
 	// Services maps each covered service to the selector of its canaries.
 	Services map[string]Selector `json:"services"`
 	Fallback Fallback            `json:"fallback"`
-	// Paused: tags are answered by the baseline, reason release-paused.
+	// Paused sends tagged requests to the baseline, with the reason release-paused.
 	Paused bool `json:"paused,omitempty"`
 }
 
-// Service is what the operator says of a service.
+// Service is the operator's configuration of a service.
 type Service struct {
 	Name string `json:"name"`
-	// Baseline selects what untagged requests get. It is nil when no
-	// selector is declared; then, as long as no release covers the service,
-	// every instance is baseline.
+	// Baseline selects the instances for untagged requests. If it is nil and no release covers
+	// the service, every instance belongs to the baseline.
 	Baseline *Selector `json:"baseline,omitempty"`
-	// ZoneCapacity declares, by zone, the weight that counts as that zone's
-	// full capacity; a zone that is not named uses the highest weight that worked
-	// in the last ten minutes, less what left in order.
+	// ZoneCapacity is the total weight that counts as full capacity, by zone. It defaults to
+	// the highest working weight of the last ten minutes, minus instances that left
+	// gracefully.
 	ZoneCapacity map[string]int `json:"zoneCapacity,omitempty"`
 	// HealthPath is the path of HTTP probes. Defaults to "/healthz".
 	HealthPath string `json:"healthPath,omitempty"`

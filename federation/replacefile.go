@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 )
 
-// ReplaceFile replaces the file at path by what write writes. After a crash, a power loss or an
-// error the file is either the old or the new one, whole. Once ReplaceFile has returned nil, it is
-// the new one. Only this process's user may read it.
+// ReplaceFile atomically replaces the file at path with the output of write. After a crash, a
+// power loss or an error, the file has either the old or the new content. A nil result means
+// that the new content is on disk. Only this process's user may read the file.
 func ReplaceFile(path string, write func(io.Writer) error) error {
 	folder := filepath.Dir(path)
 	file, err := os.CreateTemp(folder, filepath.Base(path)+".*")
@@ -25,7 +25,7 @@ func ReplaceFile(path string, write func(io.Writer) error) error {
 	return syncFolder(folder)
 }
 
-// syncFolder puts on disk which files a folder has.
+// syncFolder flushes a folder's entries to disk.
 func syncFolder(path string) error {
 	folder, err := os.Open(path)
 	if err != nil {

@@ -21,8 +21,8 @@ func Similar(name string, known []string) []string {
 	})
 }
 
-// editDistance counts the bytes to insert, delete or replace, and the neighbours to
-// swap, that make b of a. Long names are far from all.
+// editDistance counts the insertions, deletions, replacements and swaps of adjacent bytes that
+// turn a into b. For an a of over 64 bytes, it returns the length of a.
 func editDistance(a, b string) int {
 	if len(a) > 64 {
 		return len(a)

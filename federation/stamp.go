@@ -1,8 +1,7 @@
-// Package federation is the vocabulary that every other package speaks: which
-// instances exist, which releases select them, how healthy they are, in which
-// order facts were written, and the immutable view that a request is decided
-// on. It imports nothing but the standard library and does no I/O, save for
-// the clock's high-water mark.
+// Package federation defines the vocabulary of all other packages: instances, releases,
+// health, the order of writes, and the immutable snapshot that requests are routed by. It
+// imports only the standard library. Its only I/O is [ReplaceFile] and the clock's high-water
+// mark.
 package federation
 
 import (
@@ -19,17 +18,13 @@ type Stamp struct {
 	Origin  string `json:"origin"` // id of the edge that minted it
 }
 
-// Compare is -1 when s was written before o, 1 when after, 0 when they are
-// the same stamp.
+// Compare returns -1 if s was written before o, 1 if after, and 0 if they are equal.
 func (s Stamp) Compare(o Stamp) int {
-	if c := cmp.Compare(s.Lamport, o.Lamport); c != 0 {
-		return c
-	}
-	return cmp.Compare(s.Origin, o.Origin)
+	return cmp.Or(cmp.Compare(s.Lamport, o.Lamport), cmp.Compare(s.Origin, o.Origin))
 }
 
 // IsZero reports whether s was never minted.
 func (s Stamp) IsZero() bool { return s.Lamport == 0 && s.Origin == "" }
 
-// String is "lamport@origin".
+// String returns "lamport@origin".
 func (s Stamp) String() string { return fmt.Sprintf("%d@%s", s.Lamport, s.Origin) }

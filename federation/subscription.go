@@ -1,16 +1,17 @@
 package federation
 
 import (
+	"maps"
 	"slices"
 	"sync"
 )
 
-// subscriptionLimit bounds the names a slow subscriber makes the catalog keep;
-// past it the subscriber is told that everything may have changed.
+// subscriptionLimit bounds the service names kept for a slow subscriber. Beyond it, Take
+// reports that all services may have changed.
 const subscriptionLimit = 10_000
 
-// Subscription tells one reader which services differ from the snapshot it
-// took last. It is safe for concurrent use.
+// Subscription notifies one reader of the services that changed since its last snapshot. It is
+// safe for concurrent use.
 type Subscription struct {
 	catalog *Catalog
 	wake    chan struct{}
@@ -20,7 +21,7 @@ type Subscription struct {
 	all     bool                // mu
 }
 
-// Subscribe returns a subscription that has everything to take.
+// Subscribe returns a subscription whose first Take reports all services.
 func (c *Catalog) Subscribe() *Subscription {
 	s := &Subscription{
 		catalog: c,
@@ -35,23 +36,19 @@ func (c *Catalog) Subscribe() *Subscription {
 	return s
 }
 
-// C has an element when there is something to take.
+// C returns a channel that receives when there is a change to take.
 func (s *Subscription) C() <-chan struct{} { return s.wake }
 
-// Take returns the current snapshot and the names of the services that changed
-// since the last call, or all true when any may have.
+// Take returns the current snapshot and the services that changed since the last call. If all
+// is true, any service may have changed.
 func (s *Subscription) Take() (snap *Snapshot, changed []string, all bool) {
 	s.mu.Lock()
-	changed = make([]string, 0, len(s.changed))
-	for name := range s.changed {
-		changed = append(changed, name)
-	}
-	all = s.all
+	changed, all = slices.Collect(maps.Keys(s.changed)), s.all
 	clear(s.changed)
 	s.all = false
 	s.mu.Unlock()
-	// Loaded after the names were taken: a change in between is in the
-	// snapshot already and will be told once more, never missed.
+	// The snapshot is loaded last, so a concurrent change may be reported twice but is never
+	// missed.
 	return s.catalog.Snapshot(), changed, all
 }
 
@@ -78,6 +75,6 @@ func (s *Subscription) notify(changed []string) {
 	s.mu.Unlock()
 	select {
 	case s.wake <- struct{}{}:
-	default: // it is awake already and will take this too
+	default: // already signalled
 	}
 }

@@ -14,8 +14,8 @@ type InstanceUpdate struct {
 	// Failed reports that the instance's program has ended unexpectedly. The instance
 	// is unhealthy until it registers again.
 	Failed *bool `json:"failed,omitempty"`
-	// Weight replaces the weight that the instance registered with, 0 to 1000. It holds
-	// when the instance registers again. Setting the registered weight ends that.
+	// Weight overrides the registered weight, 0 to 1000. The override survives a new
+	// registration. Setting the registered weight ends it.
 	Weight *int `json:"weight,omitempty"`
 }
 
@@ -50,7 +50,7 @@ func (u InstanceUpdate) Validate() error {
 	return nil
 }
 
-// Then returns the update that does what u does and then what next does.
+// Then returns one update with the effect of u followed by next.
 func (u InstanceUpdate) Then(next InstanceUpdate) InstanceUpdate {
 	return InstanceUpdate{
 		Draining: cmp.Or(next.Draining, u.Draining),

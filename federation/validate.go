@@ -2,15 +2,16 @@ package federation
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// Bounds of what an instance may say of itself. They keep a stored value below 12 KiB, so that
-// many fit into etcd, and labels printable.
+// Limits on an instance's fields. They keep a stored value below 12 KiB, so that many fit into
+// etcd.
 const (
 	MaxNameLength  = 128 // service, id, cluster, zone, region, version
 	MaxTags        = 32
@@ -26,17 +27,17 @@ const (
 	maxAddressSize = 64
 )
 
-// FieldError is one thing that is wrong with one field.
+// FieldError describes an invalid value in one field.
 type FieldError struct {
 	Field   string `json:"field"`   // path as in JSON: "tags.team"
-	Found   string `json:"found"`   // what was there, shortened
-	Allowed string `json:"allowed"` // what may be there
+	Found   string `json:"found"`   // the value, shortened
+	Allowed string `json:"allowed"` // the valid values
 }
 
-// FieldErrors lists all that is wrong with a document.
+// FieldErrors lists all invalid fields of a document.
 type FieldErrors []FieldError
 
-// Error joins them in one line.
+// Error joins all errors in one line.
 func (e FieldErrors) Error() string {
 	parts := make([]string, len(e))
 	for i, f := range e {
@@ -45,7 +46,12 @@ func (e FieldErrors) Error() string {
 	return strings.Join(parts, "; ")
 }
 
-// Err returns the errors, or nil if there are none.
+// Add appends an error.
+func (e *FieldErrors) Add(field, found, allowed string) {
+	*e = append(*e, FieldError{Field: field, Found: found, Allowed: allowed})
+}
+
+// Err returns e, or nil if e is empty.
 func (e FieldErrors) Err() error {
 	if len(e) == 0 {
 		return nil
@@ -53,13 +59,7 @@ func (e FieldErrors) Err() error {
 	return e
 }
 
-// Add appends an error.
-func (e *FieldErrors) Add(field, found, allowed string) {
-	*e = append(*e, FieldError{Field: field, Found: found, Allowed: allowed})
-}
-
-// Quote is a found text for a FieldError: quoted, control characters escaped,
-// at most 64 bytes of it.
+// Quote formats a value for an error: quoted, escaped and cut to 64 bytes.
 func Quote(text string) string {
 	if text == "" {
 		return "nothing"
@@ -94,9 +94,8 @@ func alphanumeric(c byte) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
-// Validate returns nil or a [FieldErrors] with everything that is wrong with
-// what the instance says of itself. Where its address may lie is the operator's
-// decision: see [AddressPolicy].
+// Validate returns nil or a [FieldErrors] with all invalid fields. It checks only the form of
+// the address; [AddressPolicy] decides whether the address is allowed.
 func (i *Instance) Validate() error {
 	var wrong FieldErrors
 	name := func(field, text string, required bool) {
@@ -110,7 +109,7 @@ func (i *Instance) Validate() error {
 	name("cluster", i.Cluster, false)
 	name("region", i.Region, false)
 	name("version", i.Version, false)
-	if _, err := parseAddress(i.Address); err != nil {
+	if _, ok := parseAddress(i.Address); !ok {
 		wrong.Add("address", Quote(i.Address), "IP address and port, like 10.0.0.7:8080 or [fd00::7]:8080")
 	}
 	if i.Weight < 0 || i.Weight > MaxWeight {
@@ -127,21 +126,11 @@ func (i *Instance) Validate() error {
 	if ttl := time.Duration(i.TTL); ttl != 0 && (ttl < MinTTL || ttl > MaxTTL) {
 		wrong.Add("ttl", ttl.String(), "0 (no heartbeats) or 1s to 24h")
 	}
-	if !validHealthPath(i.HealthPath) {
+	if p := i.HealthPath; p != "" && (p[0] != '/' || len(p) > MaxPathLength || !printable(p, false)) {
 		wrong.Add("healthPath", Quote(i.HealthPath), "a path beginning with /, at most 512 printable ASCII bytes")
 	}
 	validateTags(&wrong, i.Tags)
-	if len(wrong) > 0 {
-		return wrong
-	}
-	return nil
-}
-
-func validHealthPath(path string) bool {
-	if path == "" {
-		return true
-	}
-	return path[0] == '/' && len(path) <= MaxPathLength && printable(path, false)
+	return wrong.Err()
 }
 
 func validateTags(wrong *FieldErrors, tags map[string]string) {
@@ -149,53 +138,31 @@ func validateTags(wrong *FieldErrors, tags map[string]string) {
 		wrong.Add("tags", strconv.Itoa(len(tags))+" tags", "at most 32")
 		return
 	}
-	names := make([]string, 0, len(tags))
 	size := 0
 	for tag, value := range tags {
-		names = append(names, tag)
 		size += len(tag) + len(value)
 	}
 	if size > maxTagsSize {
 		wrong.Add("tags", strconv.Itoa(size)+" bytes", "at most 4096 bytes in all names and values together")
 		return
 	}
-	sort.Strings(names)
-	for _, tag := range names {
+	for _, tag := range slices.Sorted(maps.Keys(tags)) {
 		if !ValidName(tag) || len(tag) > MaxTagName {
 			wrong.Add("tags", "name "+Quote(tag), "1 to 64 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
 		}
 		if value := tags[tag]; len(value) > MaxTagValue || !printable(value, true) {
-			wrong.Add("tags."+shorten(tag), Quote(value), "at most 256 printable ASCII bytes")
+			wrong.Add("tags."+tag[:min(len(tag), MaxTagName)], Quote(value), "at most 256 printable ASCII bytes")
 		}
 	}
-}
-
-func shorten(text string) string {
-	if len(text) > MaxTagName {
-		return text[:MaxTagName]
-	}
-	return text
 }
 
 func printable(text string, spaces bool) bool {
-	for i := range len(text) {
-		if c := text[i]; c < ' ' || c > '~' || c == ' ' && !spaces {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' || c == ' ' && !spaces })
 }
 
-func parseAddress(address string) (netip.AddrPort, error) {
-	if len(address) > maxAddressSize {
-		return netip.AddrPort{}, fmt.Errorf("address of %d bytes", len(address))
-	}
+// parseAddress accepts an IP address without a scope zone and a port other than 0.
+func parseAddress(address string) (_ netip.AddrPort, ok bool) {
 	addr, err := netip.ParseAddrPort(address)
-	if err != nil {
-		return netip.AddrPort{}, err
-	}
-	if addr.Port() == 0 || addr.Addr().Zone() != "" {
-		return netip.AddrPort{}, fmt.Errorf("address %q has no usable port or a scope zone", address)
-	}
-	return netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()), nil
+	ok = err == nil && len(address) <= maxAddressSize && addr.Port() != 0 && addr.Addr().Zone() == ""
+	return netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()), ok
 }

@@ -1,17 +1,17 @@
-// Package clients counts the connections of clients that nobody knows, so that a listener which has
-// too many can close those of the client with most.
+// Package clients counts the connections of unauthenticated clients, so that a full listener
+// can close a connection of the client that has the most.
 package clients
 
 import "net/netip"
 
-// Counts are numbers of connections. An attacker can have any address of an IPv6 network of 64 bits,
-// but all machines of a data centre may be in one, too. So networks are compared first, then the
-// addresses within a network.
+// Counts holds the number of connections per client. An attacker can use any address of an
+// IPv6 /64 network, but a whole data centre may also share one. So networks are compared
+// first, then the addresses within a network.
 type Counts struct {
 	addresses, networks map[netip.Addr]int // an IPv4 address is a network of its own
 }
 
-// New counts no connection yet.
+// New returns empty counts.
 func New() *Counts {
 	return &Counts{addresses: make(map[netip.Addr]int), networks: make(map[netip.Addr]int)}
 }
@@ -22,7 +22,7 @@ func (c *Counts) Add(address netip.Addr) {
 	c.networks[networkOf(address)]++
 }
 
-// Remove counts a connection no more.
+// Remove undoes Add.
 func (c *Counts) Remove(address netip.Addr) {
 	remove(c.addresses, address)
 	remove(c.networks, networkOf(address))
@@ -34,11 +34,12 @@ func remove(counts map[netip.Addr]int, key netip.Addr) {
 	}
 }
 
-// Of returns the number of an address.
+// Of returns the number of connections from an address.
 func (c *Counts) Of(address netip.Addr) int { return c.addresses[address] }
 
-// Largest returns which addresses should give up a connection for a new one. more says that they
-// have more than its client would have then. Otherwise they have as many, at least.
+// Largest selects the addresses that should give up a connection for a new client. more
+// reports whether they have more connections than the new client would then have. Otherwise
+// they have at least as many.
 func (c *Counts) Largest(newcomer netip.Addr) (among func(netip.Addr) bool, more bool) {
 	network, most := networkOf(newcomer), 0
 	for _, count := range c.networks {
@@ -56,7 +57,7 @@ func (c *Counts) Largest(newcomer netip.Addr) (among func(netip.Addr) bool, more
 	return func(a netip.Addr) bool { return c.addresses[a] == mostOfOne && compared(a) }, true
 }
 
-// most returns the highest number of one address.
+// most returns the highest count among the selected addresses.
 func (c *Counts) most(among func(netip.Addr) bool) (most int) {
 	for address, count := range c.addresses {
 		if count > most && among(address) {

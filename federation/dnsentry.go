@@ -6,49 +6,43 @@ import (
 	"net/netip"
 )
 
-// DNSEntry is where clients are sent by DNS to reach an edge, as the edge says of
-// itself. It does not change while the edge lives, and can be compared.
+// DNSEntry is where DNS sends the clients of an edge. It does not change while the edge runs,
+// and is comparable.
 type DNSEntry struct {
 	// Role is "primary" or "standby"; empty: the edge has no entry.
 	Role      string    `json:"role"`
 	Addresses Addresses `json:"addresses"`
 	Port      uint16    `json:"port"`
-	// Weight is its full share, relative to that of other entries, from 1.
+	// Weight is the entry's full weight relative to other entries, at least 1.
 	Weight int `json:"weight"`
-	// TLS says that its data listener, the one of Edge.Data, speaks it.
+	// TLS is set if the listener at Edge.Data uses TLS.
 	TLS bool `json:"tls,omitempty"`
 }
 
-// EntryState is what an edge says of its own entry in DNS.
+// EntryState is the state that an edge reports for its own DNS entry.
 type EntryState uint8
 
-// The states. The zero value is unknown: the edge has not been heard.
+// The states. The zero value means that the edge has not reported one.
 const (
 	EntryUnknown   EntryState = iota
-	EntryInService            // clients are to be sent to the edge
-	EntryWaiting              // it could serve, but is held out of service, also by operators, or is a standby that is not needed
-	EntryNotReady             // it starts, and cannot serve yet
-	EntryLeaving              // it drains or has stopped
+	EntryInService            // DNS should send clients to the edge
+	EntryWaiting              // the edge could serve, but is held out of service or is an unneeded standby
+	EntryNotReady             // the edge is starting and cannot serve yet
+	EntryLeaving              // the edge is draining or has stopped
 )
 
 var entryStates = [...]string{"unknown", "in_service", "waiting", "not_ready", "leaving"}
 
 // String returns the name that the API and Consul use.
-func (s EntryState) String() string {
-	if int(s) >= len(entryStates) {
-		return entryStates[EntryUnknown]
-	}
-	return entryStates[s]
-}
+func (s EntryState) String() string { return nameOf(s, entryStates[:]) }
 
 // MaxAddresses bounds [Addresses].
 const MaxAddresses = 8
 
-// Addresses are up to MaxAddresses IP addresses that can be compared: those
-// behind the last are zero.
+// Addresses is a comparable list of IP addresses. The unused elements at its end are zero.
 type Addresses [MaxAddresses]netip.Addr
 
-// AddressesOf are those of a list; what is beyond MaxAddresses is left out.
+// AddressesOf returns the first MaxAddresses addresses of a list.
 func AddressesOf(list []netip.Addr) (a Addresses) {
 	copy(a[:], list)
 	return a
@@ -63,10 +57,10 @@ func (a Addresses) List() []netip.Addr {
 	return append([]netip.Addr(nil), a[:n]...)
 }
 
-// MarshalJSON writes a list of texts.
+// MarshalJSON writes a list of strings.
 func (a Addresses) MarshalJSON() ([]byte, error) { return json.Marshal(a.List()) }
 
-// UnmarshalJSON reads a list of texts.
+// UnmarshalJSON reads a list of strings.
 func (a *Addresses) UnmarshalJSON(data []byte) error {
 	var list []netip.Addr
 	if err := json.Unmarshal(data, &list); err != nil {

@@ -9,9 +9,8 @@ import (
 // Fingerprint is 16 bytes of hash over one stored fact, or the sum of many.
 type Fingerprint [16]byte
 
-// FingerprintOf hashes an etcd-confirmed fact: its key, the ModRevision of its
-// last write and its stored value (SHA-256, first 16 bytes). Lengths go in
-// too, so that no two facts share an encoding.
+// FingerprintOf hashes a key in etcd, its ModRevision and its value (the first 16 bytes of
+// SHA-256). The key's length is hashed too, so that no two inputs share an encoding.
 func FingerprintOf(key string, modRevision int64, value []byte) Fingerprint {
 	h := sha256.New()
 	var head [16]byte
@@ -29,7 +28,7 @@ func FingerprintOf(key string, modRevision int64, value []byte) Fingerprint {
 // order its facts arrived in.
 func (f Fingerprint) Add(o Fingerprint) Fingerprint { return f.combine(o, 1) }
 
-// Sub takes a fact that was added out of the sum again.
+// Sub undoes Add.
 func (f Fingerprint) Sub(o Fingerprint) Fingerprint { return f.combine(o, ^uint64(0)) }
 
 func (f Fingerprint) combine(o Fingerprint, sign uint64) (sum Fingerprint) {
@@ -40,5 +39,5 @@ func (f Fingerprint) combine(o Fingerprint, sign uint64) (sum Fingerprint) {
 	return sum
 }
 
-// String is hexadecimal, 32 digits.
+// String returns 32 hexadecimal digits.
 func (f Fingerprint) String() string { return hex.EncodeToString(f[:]) }
