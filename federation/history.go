@@ -5,7 +5,7 @@ import "time"
 // Attribution says who made a write, and when. It is empty for the writes of edges from before
 // attributions were stored.
 type Attribution struct {
-	// Action is what was done, for people: "register", "drain", "set weight 10", "adopt".
+	// Action is what was done, for people: "register", "drain", "set weight 10", "expire".
 	Action string `json:"action,omitempty"`
 	// Author is the client that asked for the write, or the edge that decided on it.
 	Author string `json:"author,omitempty"`

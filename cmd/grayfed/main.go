@@ -89,7 +89,7 @@ completed. register exits with the code of its program.`,
 	root.AddCommand(
 		newDevCommand(), newDevEtcdCommand(), newDevInstanceCommand(),
 		newEdgeCommand(), newRegisterCommand(),
-		newGetCommand(), newExplainCommand(), newDrainCommand(), newUndrainCommand(), newWeightCommand(),
+		newGetCommand(), newHistoryCommand(), newExplainCommand(), newDrainCommand(), newUndrainCommand(), newWeightCommand(),
 		newValidateCommand(), newSchemaCommand(), newHealthcheckCommand(), newDrillCommand(), newVersionCommand(),
 	)
 	return root

@@ -27,6 +27,7 @@ type Registry interface {
 	Update(context.Context, federation.Key, federation.InstanceUpdate, registry.PutOptions) (federation.Instance, error)
 	Heartbeat(context.Context, federation.Key) error
 	RejectedHeartbeat(federation.Key)
+	History(ctx context.Context, of federation.Key, limit int) (federation.InstanceHistory, error)
 }
 
 // Status reports the state of this edge.
