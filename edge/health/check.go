@@ -2,6 +2,7 @@ package health
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"net/http"
 	"strconv"
@@ -9,7 +10,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// CheckKind is how an endpoint is asked whether it is healthy.
+// CheckKind is the protocol of a probe.
 type CheckKind uint8
 
 // The kinds of checks.
@@ -25,29 +26,25 @@ const (
 // Check is how the instances of a service are probed.
 type Check struct {
 	Kind CheckKind
-	Path string // of CheckHTTP; empty: Probing.Path
-	// Optional accepts a server that does not have the service of CheckGRPC: any
-	// response shows that it is alive, unless it says that it is not serving.
+	Path string // for CheckHTTP; defaults to "/healthz"
+	// Optional accepts a server without the gRPC health service: any response is a success,
+	// unless it says that the server is not serving.
 	Optional bool
 }
 
-// check returns how an instance is probed: as it says itself, else as its service's
-// document says, else as its protocol suggests. HTTP/2 instances are mostly gRPC
-// servers, which have no paths for GET.
+// check returns how an instance is probed. The instance's own health path wins, then its
+// service's document. Otherwise HTTP/2 instances get a gRPC check, because most of them are
+// gRPC servers without a path for GET.
 func (m *Monitor) check(i *federation.Instance) Check {
 	check := Check{Path: i.HealthPath}
 	if check.Path == "" {
 		var configured bool
-		if checks := m.checks.Load(); checks != nil {
-			check, configured = (*checks)[i.Service]
-		}
-		if !configured && (i.Protocol == federation.H2C || i.Protocol == federation.H2) {
+		check, configured = (*m.checks.Load())[i.Service]
+		if !configured && isHTTP2(i.Protocol) {
 			return Check{Kind: CheckGRPC, Optional: true}
 		}
 	}
-	if check.Path == "" {
-		check.Path = m.opts.Probing.Path
-	}
+	check.Path = cmp.Or(check.Path, defaultPath)
 	return check
 }
 
@@ -62,7 +59,7 @@ var (
 	grpcNotServing   = []byte{0, 0, 0, 0, 2, 8, 2}
 )
 
-func asksGRPC(request *http.Request) {
+func makeGRPCCheck(request *http.Request) {
 	request.Method = http.MethodPost
 	request.Header.Set("Content-Type", "application/grpc")
 	request.Header.Set("Te", "trailers")
@@ -70,15 +67,12 @@ func asksGRPC(request *http.Request) {
 	request.ContentLength = int64(len(grpcCheckRequest))
 }
 
-// faultOfGRPC returns what the response to asksGRPC, of which body is all, says instead of
-// SERVING; empty: the server is healthy.
-func faultOfGRPC(response *http.Response, body []byte, optional bool) string {
+// grpcProblem returns "" if the response to a gRPC check shows a healthy server, and otherwise
+// what is wrong with it.
+func grpcProblem(response *http.Response, body []byte, optional bool) string {
 	const unavailable = "14" // what proxies in front of a server say when it is down
-	status := response.Trailer.Get("Grpc-Status")
-	if status == "" {
-		status = response.Header.Get("Grpc-Status")
-	}
-	// gRPC clients take these for UNAVAILABLE.
+	status := cmp.Or(response.Trailer.Get("Grpc-Status"), response.Header.Get("Grpc-Status"))
+	// gRPC clients treat these as UNAVAILABLE.
 	down := response.StatusCode >= http.StatusBadGateway && response.StatusCode <= http.StatusGatewayTimeout
 	switch {
 	case optional && status != "0" && status != unavailable && !down:

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -15,18 +16,16 @@ import (
 )
 
 const (
-	// idleProbes bounds the connections kept between probes: in a small
-	// federation every probe finds its own, in a large one memory stays
-	// bounded and probes connect anew.
-	idleProbes = 256
-	// probeBody is how much of an answer is read so that its connection can
-	// be kept.
-	probeBody = 4 << 10
-	// probeHead bounds the head of an answer.
-	probeHead = 16 << 10
+	// maxIdleConns limits the connections kept between probes. In a small federation every
+	// probe reuses one. In a large one, probes reconnect and memory stays bounded.
+	maxIdleConns = 256
+	// maxProbeBody is how much of a body is read so that the connection can be reused.
+	maxProbeBody = 4 << 10
+	// maxProbeHeader limits a response's header.
+	maxProbeHeader = 16 << 10
 )
 
-// prober asks endpoints whether they are well.
+// prober sends probes.
 type prober struct {
 	opts  Probing
 	http1 *http.Transport
@@ -40,10 +39,10 @@ func newProber(opts Probing) *prober {
 			TLSHandshakeTimeout:    opts.Timeout,
 			TLSClientConfig:        opts.TLS.Clone(),
 			DisableCompression:     true,
-			MaxIdleConns:           idleProbes,
+			MaxIdleConns:           maxIdleConns,
 			MaxIdleConnsPerHost:    1,
 			IdleConnTimeout:        max(3*opts.Interval, 5*time.Second),
-			MaxResponseHeaderBytes: probeHead,
+			MaxResponseHeaderBytes: maxProbeHeader,
 			Protocols:              new(http.Protocols),
 		}
 		protocols(t.Protocols)
@@ -61,9 +60,8 @@ func (p *prober) close() {
 	p.http2.CloseIdleConnections()
 }
 
-// probe asks once. Over HTTP, an answer from 200 to 399 is well, as for
-// Kubernetes' HTTP probes; redirects are not followed. An error says what was asked
-// and what came back.
+// probe sends one probe. As in Kubernetes, an HTTP status from 200 to 399 is a success.
+// Redirects are not followed. An error names the request and its outcome.
 func (p *prober) probe(ctx context.Context, i *federation.Instance, check Check) (err error) {
 	if p.opts.ConnectOnly || check.Kind == CheckTCP || i.Local() {
 		conn, err := p.opts.Dial(ctx, "tcp", i.Address)
@@ -73,18 +71,15 @@ func (p *prober) probe(ctx context.Context, i *federation.Instance, check Check)
 		return conn.Close()
 	}
 	transport, scheme := p.http1, "http"
-	switch i.Protocol {
-	case federation.H2C:
+	if isHTTP2(i.Protocol) {
 		transport = p.http2
-	case federation.H2:
-		transport, scheme = p.http2, "https"
-	case federation.HTTPS:
-		scheme = "https"
-	case federation.HTTP1:
 	}
-	path, asked := check.Path, "GET "+check.Path
+	if i.Protocol.TLS() {
+		scheme = "https"
+	}
+	path, description := check.Path, "GET "+check.Path
 	if check.Kind == CheckGRPC {
-		path, asked = grpcCheckPath, grpcCheckPath[1:]
+		path, description = grpcCheckPath, grpcCheckPath[1:]
 	}
 	target, err := url.Parse(scheme + "://" + i.Address + path)
 	if err != nil {
@@ -100,31 +95,30 @@ func (p *prober) probe(ctx context.Context, i *federation.Instance, check Check)
 		Header: http.Header{"User-Agent": {"grayfed-health"}, "X-Gray-Probe": {i.Address}},
 	}).WithContext(ctx)
 	if check.Kind == CheckGRPC {
-		asksGRPC(request)
+		makeGRPCCheck(request)
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		if !connected.Load() {
-			asked = "connect " + i.Address
+			description = "connect " + i.Address
 		}
-		return noAnswer(asked, p.opts.Timeout, err)
+		return noAnswer(description, p.opts.Timeout, err)
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, probeBody))
-	if closeErr := response.Body.Close(); err == nil {
-		err = closeErr
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxProbeBody))
+	if err = cmp.Or(err, response.Body.Close()); err != nil {
+		return noAnswer(description, p.opts.Timeout, err)
 	}
-	if err != nil {
-		return noAnswer(asked, p.opts.Timeout, err)
-	}
-	got := ""
+	problem := ""
 	switch {
 	case check.Kind == CheckGRPC:
-		got = faultOfGRPC(response, body, check.Optional)
+		problem = grpcProblem(response, body, check.Optional)
 	case response.StatusCode < 200 || response.StatusCode > 399:
-		got = strconv.Itoa(response.StatusCode)
+		problem = strconv.Itoa(response.StatusCode)
 	}
-	if got != "" {
-		return &failedProbe{asked: asked, got: got}
+	if problem != "" {
+		return &probeError{request: description, outcome: problem}
 	}
 	return nil
 }
+
+func isHTTP2(p federation.Protocol) bool { return p == federation.H2C || p == federation.H2 }

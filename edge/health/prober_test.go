@@ -57,7 +57,7 @@ func TestAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer m.close()
+	defer m.prober.close()
 	server := httptest.NewServer(http.NotFoundHandler())
 	there := target(server, "")
 	if !m.Answers(t.Context(), there) {
@@ -165,8 +165,8 @@ func TestMonitorOnRealEndpoints(t *testing.T) {
 	var last federation.HealthRecord
 	m, err := NewMonitor(Options{
 		Self: "e0", Zone: "az1", Incarnation: 1,
-		Probing:  Probing{Interval: 20 * time.Millisecond},
-		Recovery: Recovery{Step: 10 * time.Millisecond},
+		Probing:      Probing{Interval: 20 * time.Millisecond},
+		RecoveryStep: 10 * time.Millisecond,
 		Sink: func(records []federation.HealthRecord) {
 			mu.Lock()
 			defer mu.Unlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// reasonPause is how long other edges keep the reason of an endpoint whose status stays,
-// although the reason has changed: an endpoint that fails in another way each time would
-// send them a record for each probe.
+// reasonPause is the minimum time between two gossiped records that differ only in their
+// reason. Without it, an endpoint that fails differently each time would cause a message per
+// probe.
 const reasonPause = 30 * time.Second
 
 // reason is why an endpoint is not healthy.
@@ -27,8 +27,7 @@ type reason struct {
 	sentAt moment
 }
 
-// explain says why the endpoint is not healthy.
-func (s *state) explain(text string) {
+func (s *state) setReason(text string) {
 	if s.reason == nil {
 		s.reason = new(reason)
 	}
@@ -39,7 +38,7 @@ func (s *state) explain(text string) {
 // following. 0 is unknown.
 type Failure uint32
 
-// The failures that are no HTTP status.
+// The failures that are not an HTTP status.
 const (
 	FailureUnavailable Failure = 1    // the gRPC status UNAVAILABLE
 	FailureTimeout     Failure = 2    // the endpoint did not respond in time
@@ -47,8 +46,8 @@ const (
 	failureErrno       Failure = 1000 // added to the number of an error of the operating system
 )
 
-// FailureOf returns the failure that an error of the operating system, such as "connection
-// refused", has caused. Any other error is a [FailureBroken].
+// FailureOf returns the failure for an error of the operating system, such as "connection
+// refused". Any other error is a [FailureBroken].
 func FailureOf(err error) Failure {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return failureErrno + Failure(errno)
@@ -56,7 +55,7 @@ func FailureOf(err error) Failure {
 	return FailureBroken
 }
 
-// String is what came back.
+// String describes the failure.
 func (f Failure) String() string {
 	switch {
 	case f == FailureUnavailable:
@@ -71,16 +70,16 @@ func (f Failure) String() string {
 	return strconv.Itoa(int(f))
 }
 
-// reason says what requests experienced of an endpoint that they have ejected.
+// reason describes the failed requests that ejected the endpoint.
 func (t *Tracker) reason(c cause, now int64) string {
-	h, e := t.experienced(), &t.monitor.opts.OutlierDetection
+	h, e := t.ensureHistory(), &t.monitor.opts.OutlierDetection
 	text := ""
 	switch c {
 	case causeConnect:
 		text = fmt.Sprintf("%d consecutive connections failed", e.ConsecutiveConnectFailures)
 	case causeGateway:
 		text = fmt.Sprintf("%d consecutive requests failed", max(t.streak.Load()>>32, uint64(e.ConsecutiveGatewayFailures)))
-	case causeWindow:
+	case causePercentage:
 		failures, total := h.sums(now)
 		text = fmt.Sprintf("%d%% of %d requests failed in %ds", 100*failures/max(total, 1), total, int(windowSpan.Seconds()))
 	case causeNone, causeProbe: // no ejection
@@ -91,66 +90,66 @@ func (t *Tracker) reason(c cause, now int64) string {
 	return shorten(text, federation.MaxReason)
 }
 
-// failedProbe is what was asked, and what came back.
-type failedProbe struct {
-	asked, got string
-	err        error // nil: the response itself
+// probeError describes a failed probe.
+type probeError struct {
+	request, outcome string
+	err              error // nil if there was a response
 }
 
-// Error fits into a record. What came back is kept whole, if at all possible.
-func (f *failedProbe) Error() string {
-	got := shorten(f.got, federation.MaxReason-len("GET /...: "))
-	return shorten(f.asked, federation.MaxReason-len(": ")-len(got)) + ": " + got
+// Error returns a text that fits into a record. It shortens the request before the outcome.
+func (f *probeError) Error() string {
+	outcome := shorten(f.outcome, federation.MaxReason-len("GET /...: "))
+	return shorten(f.request, federation.MaxReason-len(": ")-len(outcome)) + ": " + outcome
 }
 
 // Unwrap returns what ended the probe.
-func (f *failedProbe) Unwrap() error { return f.err }
+func (f *probeError) Unwrap() error { return f.err }
 
-// isAnswer reports whether a probe with this outcome got a response, be it an error.
+// isAnswer reports whether a probe with this outcome got a response, even an error.
 func isAnswer(err error) bool {
-	failed, ok := errors.AsType[*failedProbe](err)
+	failed, ok := errors.AsType[*probeError](err)
 	return err == nil || ok && failed.err == nil
 }
 
-// noAnswer is the failure of a probe that got no response at all.
-func noAnswer(asked string, timeout time.Duration, err error) *failedProbe {
-	f := &failedProbe{asked: asked, err: err}
+// noAnswer returns the error for a probe that got no response.
+func noAnswer(request string, timeout time.Duration, err error) *probeError {
+	f := &probeError{request: request, err: err}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		f.asked = "TLS handshake"
+		f.request = "TLS handshake"
 	}
 	timedOut, ok := errors.AsType[net.Error](err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), ok && timedOut.Timeout():
-		f.got = "no response within " + timeout.String()
+		f.outcome = "no response within " + timeout.String()
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		f.got = "connection closed without a response"
+		f.outcome = "connection closed without a response"
 	default:
 		// The innermost error says what happened, and the others where.
 		for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
 			err = next
 		}
-		f.got = err.Error()
-		// What net/http says of HTTP/2 frames where it expects HTTP/1, and the other way round.
+		f.outcome = err.Error()
+		// These are net/http's errors for HTTP/2 where it expects HTTP/1, and the reverse.
 		for _, text := range []string{"malformed HTTP response", "http2: frame too large", "http2: client conn could not be established"} {
-			if strings.HasPrefix(f.got, text) {
-				f.got = federation.OtherProtocol
+			if strings.HasPrefix(f.outcome, text) {
+				f.outcome = federation.OtherProtocol
 			}
 		}
 	}
 	return f
 }
 
-// shorten cuts a text to a number of bytes, and shows that. What is not printable ASCII,
-// such as a name in a certificate, is replaced.
-func shorten(text string, most int) string {
+// shorten cuts a text to limit bytes, ending in "...". It replaces characters other than
+// printable ASCII, which a name in a certificate may have.
+func shorten(text string, limit int) string {
 	text = strings.Map(func(c rune) rune {
 		if c < ' ' || c > '~' {
 			return '?'
 		}
 		return c
 	}, text)
-	if len(text) <= most {
+	if len(text) <= limit {
 		return text
 	}
-	return text[:most-len("...")] + "..."
+	return text[:limit-len("...")] + "..."
 }

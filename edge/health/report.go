@@ -6,23 +6,23 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// changed records a new judgement, to be reported at once.
-func (m *Monitor) changed(t *Tracker, now time.Time) {
+// reportChange reports a new status or percent at once.
+func (m *Monitor) reportChange(t *Tracker, now time.Time) {
 	m.urgent = true
 	m.report(t, now, true)
 }
 
-// report puts the tracker's record into the batch. Other edges get it if it is news, or
-// if its reason has been different for a while.
-func (m *Monitor) report(t *Tracker, now time.Time, news bool) {
-	s, at, why := t.state, m.moment(now), ""
+// report adds the tracker's record to the batch. A new sequence number makes gossip send it.
+// The record gets one if it is new, or if its reason has changed and reasonPause has passed.
+func (m *Monitor) report(t *Tracker, now time.Time, isNew bool) {
+	s, at, text := t.state, m.moment(now), ""
 	if r := s.reason; r != nil {
-		why = r.text
-		if news || r.text != r.sent && at.sub(r.sentAt) >= reasonPause {
-			news, r.sent, r.sentAt = true, r.text, at
+		text = r.text
+		if isNew || r.text != r.sent && at.sub(r.sentAt) >= reasonPause {
+			isNew, r.sent, r.sentAt = true, r.text, at
 		}
 	}
-	if news {
+	if isNew {
 		m.seq++
 		s.seq = m.seq
 	}
@@ -37,19 +37,19 @@ func (m *Monitor) report(t *Tracker, now time.Time, news bool) {
 		Seq:         s.seq,
 		Status:      s.status,
 		Percent:     s.percent,
-		Reason:      why,
+		Reason:      text,
 		Answers:     s.answers,
 		Received:    now,
 	})
 }
 
-// withdraw takes back what was said of an endpoint that is gone.
+// withdraw withdraws the record of a removed endpoint.
 func (m *Monitor) withdraw(t *Tracker, now time.Time) {
 	if t.state.status == federation.HealthUnknown {
 		return
 	}
-	t.state.to(federation.HealthUnknown, 0, causeNone, m.moment(now))
-	m.changed(t, now)
+	t.state.set(federation.HealthUnknown, 0, causeNone, m.moment(now))
+	m.reportChange(t, now)
 }
 
 // flush gives the batch to the sink when it is due.

@@ -1,58 +1,51 @@
 package health
 
-import "container/heap"
+import (
+	"container/heap"
+	"slices"
+)
 
-// schedule is a heap of trackers by time; each is in it at most once.
-type schedule struct {
-	times    []moment
-	trackers []*Tracker
+// scheduleEntry is the part of an endpoint's state that says when it is probed.
+type scheduleEntry struct {
+	probing bool
+	index   int32  // in the schedule, or -1
+	wakeAt  moment // when Run looks at the endpoint next
+	next    moment // when the next probe is due
+	began   moment // when the last probe began
 }
+
+// schedule is a heap of trackers, ordered by state.wakeAt. Each is in it at most once.
+type schedule []*Tracker
 
 var _ heap.Interface = (*schedule)(nil)
 
-// Len is for the heap.
-func (s *schedule) Len() int { return len(s.times) }
+func (s schedule) Len() int           { return len(s) }
+func (s schedule) Less(i, j int) bool { return s[i].state.wakeAt < s[j].state.wakeAt }
 
-// Less is for the heap.
-func (s *schedule) Less(i, j int) bool { return s.times[i] < s.times[j] }
-
-// Swap is for the heap.
-func (s *schedule) Swap(i, j int) {
-	s.times[i], s.times[j] = s.times[j], s.times[i]
-	s.trackers[i], s.trackers[j] = s.trackers[j], s.trackers[i]
-	s.trackers[i].state.index, s.trackers[j].state.index = int32(i), int32(j)
+func (s schedule) Swap(i, j int) {
+	s[i], s[j] = s[j], s[i]
+	s[i].state.index, s[j].state.index = int32(i), int32(j)
 }
 
-// Push is for the heap.
 func (s *schedule) Push(x any) {
 	t := x.(*Tracker)
-	t.state.index = int32(len(s.trackers))
-	s.trackers = append(s.trackers, t)
-	s.times = append(s.times, 0)
+	t.state.index = int32(len(*s))
+	*s = append(*s, t)
 }
 
-// Pop is for the heap.
 func (s *schedule) Pop() any {
-	last := len(s.trackers) - 1
-	t := s.trackers[last]
-	s.trackers[last] = nil
-	s.trackers, s.times = s.trackers[:last], s.times[:last]
+	last := len(*s) - 1
+	t := (*s)[last]
+	*s = slices.Delete(*s, last, last+1)
 	t.state.index = -1
 	return t
 }
 
-func (s *schedule) first() *Tracker {
-	if len(s.trackers) == 0 {
-		return nil
-	}
-	return s.trackers[0]
-}
-
 func (s *schedule) put(t *Tracker, at moment) {
+	t.state.wakeAt = at
 	if t.state.index < 0 {
 		heap.Push(s, t)
 	}
-	s.times[t.state.index] = at
 	heap.Fix(s, int(t.state.index))
 }
 

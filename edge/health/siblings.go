@@ -2,7 +2,6 @@ package health
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,19 +10,19 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// siblings are the instances that can take each other's requests: those of one service
-// that the same release selects, or none. An endpoint is ejected for its responses only if
-// siblings do better. What all fail alike is the fault of the requests, or of something
-// that all depend on, and ejecting them would only add to the loss.
+// siblings are the instances that can take each other's requests: one subset of one service.
+// An endpoint is ejected for its responses only if its siblings do better. If all fail alike,
+// the cause is the requests or a shared dependency, and ejecting them would only add to the
+// loss.
 type siblings struct {
-	zones atomic.Pointer[[]*zoneSiblings] // grows only; its order stays
-	known atomic.Int64                    // 0 until the first snapshot
+	zones atomic.Pointer[[]*zoneSiblings] // append-only, never nil
+	known atomic.Int64                    // instances with a weight that are not draining; 0 until the first snapshot
 	alike atomic.Pointer[commonFailure]   // the last time that all failed alike; nil: never
 
-	// fallback is the baseline's, for instances of a permissive release; else nil.
+	// fallback is the baseline if these are the instances of a permissive release.
 	fallback atomic.Pointer[siblings]
 
-	counted time.Time // when the usable ones were last; for the goroutine of [Monitor.Run]
+	counted time.Time // time of the last recount; used only by [Monitor.Run]
 }
 
 // commonFailure is a time at which all siblings failed alike.
@@ -32,38 +31,35 @@ type commonFailure struct {
 	sums  *siblingSums
 }
 
-// failAlike reports whether siblings have failed alike of late, and have hardly responded
-// well since.
+// failAlike reports whether all siblings recently failed alike, and have had few good
+// responses since.
 func (s *siblings) failAlike(now int64) bool {
 	const enough = 20 // good responses
 	last := s.alike.Load()
 	if last == nil || now >= last.until {
 		return false
 	}
-	well := uint64(0)
-	for i, sum := range s.sums().zones {
-		if i < len(last.sums.zones) {
-			sum = sum.minus(last.sums.zones[i])
-		}
-		well += sum.responses - min(sum.failures, sum.responses)
+	good := uint64(0)
+	for i, z := range *s.zones.Load() {
+		sum := z.sum().minus(last.sums.zone(i))
+		good += sum.responses - min(sum.failures, sum.responses)
 	}
-	return well < enough
+	return good < enough
 }
 
-// zoneSiblings is what requests of this edge experienced of the siblings in one zone.
+// zoneSiblings counts the outcomes of this edge's requests to the siblings in one zone.
 type zoneSiblings struct {
 	*siblings
 	zone                string
 	usable              atomic.Int64  // instances that may get requests
 	responses, failures atomic.Uint64 // since the first request; responses includes failures
 
-	// watched and late belong to the goroutine of [Monitor.Run]: how many instances it
-	// probes, and how many of those did not answer their last probe in time.
+	// watched counts the instances that are probed, and late those whose last probe timed out.
+	// Only [Monitor.Run] uses them.
 	watched, late int
 
 	mu sync.Mutex
-	// totals are the counts at the beginning of the last buckets of time, so that
-	// the last minute can be told from what was before.
+	// totals are the counts at the start of each bucket of the last minute.
 	totals [windowSpan / bucketSpan]tally // mu; the oldest first
 	bucket int64                          // mu; the number of the latest
 }
@@ -81,28 +77,29 @@ func (t tally) plus(o tally) tally { return tally{t.responses + o.responses, t.f
 // responses it is near a half (Laplace's rule of succession).
 func (t tally) share() float64 { return float64(t.failures+1) / float64(t.responses+2) }
 
-// in returns the siblings of a zone.
+// in returns the siblings in a zone. The caller holds Monitor.mu.
 func (s *siblings) in(zone string) *zoneSiblings {
-	for {
-		old := s.zones.Load()
-		var all []*zoneSiblings
-		if old != nil {
-			all = *old
-		}
-		if n := slices.IndexFunc(all, func(z *zoneSiblings) bool { return z.zone == zone }); n >= 0 {
-			return all[n]
-		}
-		next := append(slices.Clone(all), &zoneSiblings{siblings: s, zone: zone})
-		if s.zones.CompareAndSwap(old, &next) {
-			return next[len(next)-1]
-		}
+	all := *s.zones.Load()
+	if n := slices.IndexFunc(all, func(z *zoneSiblings) bool { return z.zone == zone }); n >= 0 {
+		return all[n]
 	}
+	z := &zoneSiblings{siblings: s, zone: zone}
+	s.zones.Store(new(append(slices.Clone(all), z)))
+	return z
 }
 
 // siblingSums are counts since the first request.
 type siblingSums struct {
 	zones    []tally // in the order of siblings.zones
 	fallback tally
+}
+
+// zone returns the tally of a zone by index. It is zero for a zone that was added later.
+func (s *siblingSums) zone(i int) tally {
+	if i < len(s.zones) {
+		return s.zones[i]
+	}
+	return tally{}
 }
 
 func (s *siblings) sums() *siblingSums {
@@ -117,18 +114,16 @@ func (s *siblings) sums() *siblingSums {
 	return sums
 }
 
-// sum is the count of all zones since the first request.
+// sum returns the tally of all zones since the first request.
 func (s *siblings) sum() (all tally) {
-	if zones := s.zones.Load(); zones != nil {
-		for _, z := range *zones {
-			all = all.plus(z.sum())
-		}
+	for _, z := range *s.zones.Load() {
+		all = all.plus(z.sum())
 	}
 	return all
 }
 
-// usableBut reports how many instances are usable outside of a zone, or anywhere for "".
-func (s *siblings) usableBut(zone string) (n int64) {
+// usableOutside counts the usable instances outside a zone, or in all zones for "".
+func (s *siblings) usableOutside(zone string) (n int64) {
 	for _, z := range *s.zones.Load() {
 		if z.zone != zone {
 			n += z.usable.Load()
@@ -147,8 +142,8 @@ func (z *zoneSiblings) count(failed bool) {
 
 func (z *zoneSiblings) sum() tally { return tally{z.responses.Load(), z.failures.Load()} }
 
-// opened notes that a bucket of time has begun, with the time in Unix nanoseconds.
-func (z *zoneSiblings) opened(now int64) {
+// rotate advances totals to the bucket of now, which is in Unix nanoseconds.
+func (z *zoneSiblings) rotate(now int64) {
 	bucket := now / int64(bucketSpan)
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -166,76 +161,42 @@ func (z *zoneSiblings) opened(now int64) {
 	z.bucket = bucket
 }
 
-// minute is the count of about the last minute.
-func (z *zoneSiblings) minute(now int64) tally {
-	z.opened(now)
+// lastMinute returns the tally of about the last minute.
+func (z *zoneSiblings) lastMinute(now int64) tally {
+	z.rotate(now)
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	return z.sum().minus(z.totals[0])
 }
 
-// certain is a confidence of e^-20: chance explains a difference once in 500 million
-// times.
-const certain = 20
-
-// unlikely reports whether chance explains a row of failures with a probability of at
-// most e^-confidence, where a share of all requests fails.
-func unlikely(row uint64, share, confidence float64) bool {
-	return float64(row)*-math.Log(share) >= confidence
-}
-
-// showsOutlier reports whether siblings with this tally show that a row of failures is the
-// endpoint's fault: most of their requests succeed, and chance hardly explains the row.
-func (t tally) showsOutlier(row uint64, confidence float64) bool {
-	share := t.share()
-	return share <= 0.5 && unlikely(row, share, confidence)
-}
-
-// minute is the count of all zones in about the last minute.
-func (s *siblings) minute(now int64) (all tally) {
-	if zones := s.zones.Load(); zones != nil {
-		for _, z := range *zones {
-			all = all.plus(z.minute(now))
-		}
+// lastMinute returns the tally of all zones in about the last minute.
+func (s *siblings) lastMinute(now int64) (all tally) {
+	for _, z := range *s.zones.Load() {
+		all = all.plus(z.lastMinute(now))
 	}
 	return all
 }
 
-// differs reports whether an endpoint with this tally fails at least twice as often as
-// its siblings, and chance explains that with a probability of at most e^-certain. That is
-// the Chernoff bound of the binomial distribution: the number of responses times the
-// relative entropy of the two shares.
-func (t tally) differs(siblings float64) bool {
-	own := float64(t.failures) / float64(t.responses)
-	if own < 2*siblings {
-		return false
-	}
-	entropy := own * math.Log(own/siblings)
-	if own < 1 {
-		entropy += (1 - own) * math.Log((1-own)/(1-siblings))
-	}
-	return float64(t.responses)*entropy >= certain
-}
-
-// manyAreLate reports whether at least a third of the others in the zone of an endpoint that
-// is late are late, too. If there are none, there must be no other zone to turn to.
+// manyAreLate is called for an endpoint whose probe timed out. It reports whether that is also
+// true of at least a third of its siblings in the zone. For an endpoint that is alone in its
+// zone, it reports whether no other zone is usable.
 func (z *zoneSiblings) manyAreLate() bool {
 	if z.watched == 1 {
-		return z.usableBut(z.zone) == 0
+		return z.usableOutside(z.zone) == 0
 	}
 	return 3*(z.late-1) >= z.watched-1
 }
 
-// lane is what selects the instances that get the requests of a release, or the baseline's.
+// lane selects the instances of a release, or of the baseline.
 type lane struct {
 	subset    string // empty: the baseline
 	selector  federation.Selector
 	fallsBack bool // to the baseline
 }
 
-// SetLanes says which instances can take each other's requests: those that the same release
-// selects, those that the baseline does, and, for a service without a selector for that, all
-// others.
+// SetLanes defines which instances are siblings: those that the same release selects, and
+// those that the baseline selects. If a service has no baseline selector, all instances
+// outside of releases are siblings.
 func (m *Monitor) SetLanes(services []*federation.Service, releases []*federation.Release) {
 	lanes := make(map[string][]lane)
 	for _, r := range releases {
@@ -258,14 +219,14 @@ func (m *Monitor) SetLanes(services []*federation.Service, releases []*federatio
 	}
 }
 
-// siblingsOf returns those of an instance in its zone, itself included.
+// siblingsOf returns an instance's siblings in its zone, including itself.
 func (m *Monitor) siblingsOf(i *federation.Instance) *zoneSiblings {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.siblings(i, m.subsetOf(i))
 }
 
-// siblings is held under mu.
+// siblings is like siblingsOf, for a caller that holds mu.
 func (m *Monitor) siblings(i *federation.Instance, subset string) *zoneSiblings {
 	subsets := m.subsets[i.Service]
 	if subsets == nil {
@@ -275,15 +236,16 @@ func (m *Monitor) siblings(i *federation.Instance, subset string) *zoneSiblings 
 	s := subsets[subset]
 	if s == nil {
 		s = new(siblings)
+		s.zones.Store(new([]*zoneSiblings))
 		subsets[subset] = s
 	}
 	return s.in(i.Zone)
 }
 
-// unselected is the subset of instances that get no requests. No release can be called so.
+// unselected is the subset of instances that get no requests. It is not a valid release name.
 const unselected = "-"
 
-// subsetOf names the lane of an instance. Held under mu.
+// subsetOf names the lane of an instance. The caller holds mu.
 func (m *Monitor) subsetOf(i *federation.Instance) string {
 	lanes := m.lanes[i.Service]
 	for n := range lanes {
@@ -297,16 +259,16 @@ func (m *Monitor) subsetOf(i *federation.Instance) string {
 	return ""
 }
 
-// countSiblings finds the siblings of a service's instances anew, and counts those that
-// are usable. Held under mu.
+// countSiblings regroups a service's instances and counts the usable ones. The caller holds
+// mu.
 func (m *Monitor) countSiblings(service string) {
 	view := m.snapshot.Service(service)
 	if view == nil {
 		delete(m.subsets, service)
 		return
 	}
-	// With hundreds of releases, looking an instance up takes time. All of a version are in
-	// the same lane, unless one goes by tags.
+	// With hundreds of releases, subsetOf is slow. All instances of a version are in the same
+	// lane, unless a lane selects by tags.
 	byVersion := make(map[string]string, 2)
 	tags := slices.ContainsFunc(m.lanes[service], func(l lane) bool { return len(l.selector.Tags) > 0 })
 	type count struct{ known, usable int64 }
@@ -324,7 +286,7 @@ func (m *Monitor) countSiblings(service string) {
 		if tracked {
 			if h := rt.Tracker().history.Load(); h != nil && h.siblings.Load() != s {
 				h.siblings.Store(s)
-				h.row.Store(s.sums())
+				h.streakStart.Store(s.sums())
 				h.ejection.Store(nil)
 			}
 		}
@@ -353,8 +315,8 @@ func (m *Monitor) countSiblings(service string) {
 	}
 }
 
-// CountOthers counts the usable instances in a snapshot that can take the requests of one
-// of them: those of the same release, and of the baseline if the release falls back to it.
+// CountOthers counts the usable instances that can take an instance's requests: its siblings,
+// and the baseline if its release falls back to it.
 func (m *Monitor) CountOthers(snap *federation.Snapshot, of federation.Key) (n int) {
 	view, self := snap.Service(of.Service), snap.Endpoint(of)
 	if self == nil {

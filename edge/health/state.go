@@ -6,43 +6,39 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// state is the judgement on one endpoint. It is a plain state machine: events
-// and the time go in; status, percent and cause are what comes out.
+// state is the state machine of one endpoint. Events and the time go in; status, percent and
+// cause come out.
 //
 //	unknown -> healthy <-> unhealthy -> recovering -> healthy
 //
-// An endpoint that was ejected for failed connections comes back as soon as
-// probes begun after the ejection succeed: they try the very thing that
-// failed. (Envoy: successful_active_health_check_uneject_host, on by default.)
-// One that was ejected for bad answers serves its time, since its /healthz was
-// good all along; then it comes back unless its probes fail.
+// An endpoint that was ejected for connect failures returns as soon as probes succeed that
+// began after the ejection, because they test what failed. (Envoy:
+// successful_active_health_check_uneject_host, on by default.) One that was ejected for bad
+// responses passed its probes all along. It stays out for the whole ejection time, and then
+// returns unless its probes fail.
 type state struct {
 	status  federation.HealthStatus
 	percent uint8
 	cause   cause
 
-	// Of the schedule.
-	probing  bool
-	index    int32  // in the heap; -1: not in it
-	next     moment // probe
-	began    moment // last probe
-	reported moment // last record
-	seq      uint64
+	scheduleEntry
+	reported moment // when the last record was made
+	seq      uint64 // of that record
 
-	since     moment        // of the status, or of the step while recovering
-	until     moment        // end of an ejection for bad answers, at the earliest
-	forgiven  moment        // when the last ejection was
+	since     moment        // start of the status, or of the recovery step
+	until     moment        // earliest end of an ejection for bad responses
+	forgiven  moment        // from when the time without an ejection is counted
 	siblings  *zoneSiblings // nil while the endpoint is not watched
-	late      bool          // the last probe got no answer in time
-	answers   bool          // the last probe got one, be it an error, and connections do not fail
-	step      int16         // of recovery
-	failures  int32         // probes in a row
-	successes int32         // probes in a row
-	ejections int32         // not yet forgiven
+	late      bool          // the last probe timed out
+	answers   bool          // the last probe got a response, and connections do not fail
+	step      int16         // index into recoveryPercents
+	failures  int32         // consecutive failed probes
+	successes int32         // consecutive successful probes
+	ejections int32         // recent ones; see baseEjectionTime
 	reason    *reason       // why the endpoint is not healthy; nil while it is
 }
 
-// watch counts the endpoint among its siblings that are watched; nil: no longer.
+// watch counts the endpoint as watched among the given siblings. nil ends that.
 func (s *state) watch(siblings *zoneSiblings) {
 	s.setLate(false)
 	if s.siblings != nil {
@@ -53,7 +49,7 @@ func (s *state) watch(siblings *zoneSiblings) {
 	}
 }
 
-// setLate notes whether the last probe got no answer in time.
+// setLate records whether the last probe timed out.
 func (s *state) setLate(late bool) {
 	switch {
 	case late && !s.late:
@@ -64,7 +60,7 @@ func (s *state) setLate(late bool) {
 	s.late = late
 }
 
-// moment is a time on the monitor's own clock; 0 is long before its first. It
+// moment is a time on the monitor's clock, whose zero is long before the monitor started. It
 // takes a third of the memory of a time.Time.
 type moment time.Duration
 
@@ -72,39 +68,34 @@ func (m moment) add(d time.Duration) moment { return m + moment(d) }
 
 func (m moment) sub(o moment) time.Duration { return time.Duration(m - o) }
 
-// eject takes the endpoint out for observed failures, which why describes.
-func (s *state) eject(c cause, why string, e *OutlierDetection, now moment) {
-	s.forgive(e, now)
+// eject marks the endpoint unhealthy because requests failed.
+func (s *state) eject(c cause, text string, now moment) {
+	for s.ejections > 0 && now.sub(s.forgiven) >= baseEjectionTime {
+		s.ejections--
+		s.forgiven = s.forgiven.add(baseEjectionTime)
+	}
 	s.ejections++
-	span := min(e.BaseEjectionTime*time.Duration(s.ejections), e.MaxEjectionTime)
-	s.explain(why)
+	span := min(baseEjectionTime*time.Duration(s.ejections), maxEjectionTime)
+	s.setReason(text)
 	s.answers = s.answers && c != causeConnect
-	s.to(federation.Unhealthy, 0, c, now)
+	s.set(federation.Unhealthy, 0, c, now)
 	s.until = now.add(span)
 	s.forgiven = s.until
 	s.successes = 0
 }
 
-// outlier reports whether the endpoint is out for nothing but its responses.
-func (s *state) outlier() bool {
-	return s.status == federation.Unhealthy && (s.cause == causeGateway || s.cause == causeWindow) && s.failures == 0
+// isOutlier reports whether the endpoint is unhealthy only because of its responses.
+func (s *state) isOutlier() bool {
+	return s.status == federation.Unhealthy && (s.cause == causeGateway || s.cause == causePercentage) && s.failures == 0
 }
 
-// uneject takes back an ejection for responses, as if it had not been.
+// uneject cancels an ejection for responses, so that it does not lengthen the next one.
 func (s *state) uneject(now moment) {
 	s.ejections--
-	s.to(federation.Healthy, 100, causeNone, now)
+	s.set(federation.Healthy, 100, causeNone, now)
 }
 
-// forgive takes one ejection off for every Base without another.
-func (s *state) forgive(e *OutlierDetection, now moment) {
-	for s.ejections > 0 && now.sub(s.forgiven) >= e.BaseEjectionTime {
-		s.ejections--
-		s.forgiven = s.forgiven.add(e.BaseEjectionTime)
-	}
-}
-
-// probed takes the outcome of a probe that began at the given time.
+// probed applies the outcome of a probe that began at the given time.
 func (s *state) probed(err error, began moment, o *Options, now moment) {
 	ok := err == nil
 	s.answers = isAnswer(err)
@@ -118,79 +109,59 @@ func (s *state) probed(err error, began moment, o *Options, now moment) {
 		s.failures++
 	}
 	if int(s.failures) >= o.Probing.UnhealthyThreshold {
-		s.explain(err.Error())
+		s.setReason(err.Error())
 	}
 	switch {
 	case int(s.failures) >= o.Probing.UnhealthyThreshold && s.status != federation.Unhealthy:
-		s.to(federation.Unhealthy, 0, causeProbe, now)
+		s.set(federation.Unhealthy, 0, causeProbe, now)
 		s.until = now
 	case ok && s.status == federation.HealthUnknown:
-		s.to(federation.Healthy, 100, causeNone, now)
-	case s.status == federation.Unhealthy && s.mayReturn(o, now):
-		s.recover(&o.Recovery, now)
+		s.set(federation.Healthy, 100, causeNone, now)
+	case s.mayReturn(now):
+		s.enterStep(0, now)
 	}
 }
 
-// mayReturn reports whether an endpoint that is out may come back.
-func (s *state) mayReturn(o *Options, now moment) bool {
-	switch s.cause {
-	case causeProbe:
-		return int(s.successes) >= o.Probing.HealthyThreshold
-	case causeConnect:
-		return int(s.successes) >= o.Probing.HealthyThreshold || s.failures == 0 && now >= s.until
-	case causeGateway, causeWindow, causeNone:
-		return s.failures == 0 && now >= s.until
-	}
-	return false
+// mayReturn reports whether the endpoint is unhealthy and may begin to recover.
+func (s *state) mayReturn(now moment) bool {
+	probesPass := (s.cause == causeProbe || s.cause == causeConnect) && s.successes >= healthyThreshold
+	ejectionOver := s.cause != causeProbe && s.failures == 0 && now >= s.until
+	return s.status == federation.Unhealthy && (probesPass || ejectionOver)
 }
 
-// pass does what time alone does.
-func (s *state) pass(o *Options, now moment) {
-	switch s.status {
-	case federation.Unhealthy:
-		if s.mayReturn(o, now) {
-			s.recover(&o.Recovery, now)
-		}
-	case federation.Recovering:
-		for s.status == federation.Recovering && now.sub(s.since) >= o.Recovery.Step {
-			s.since = s.since.add(o.Recovery.Step)
-			s.step++
-			s.climb(&o.Recovery, s.since)
-		}
-	case federation.Healthy, federation.HealthUnknown:
+// tick applies the transitions that only depend on time.
+func (s *state) tick(o *Options, now moment) {
+	if s.mayReturn(now) {
+		s.enterStep(0, now)
+	}
+	for s.status == federation.Recovering && now.sub(s.since) >= o.RecoveryStep {
+		s.enterStep(s.step+1, s.since.add(o.RecoveryStep))
 	}
 }
 
-func (s *state) recover(r *Recovery, now moment) {
-	s.step = 0
-	s.climb(r, now)
-}
-
-func (s *state) climb(r *Recovery, now moment) {
-	if int(s.step) >= len(r.Steps) {
-		s.to(federation.Healthy, 100, causeNone, now)
-		return
+// enterStep begins a step of the recovery. After the last one, the endpoint is healthy.
+func (s *state) enterStep(step int16, now moment) {
+	if s.step = step; int(step) < len(recoveryPercents) {
+		s.set(federation.Recovering, recoveryPercents[step], causeNone, now)
+	} else {
+		s.set(federation.Healthy, 100, causeNone, now)
 	}
-	s.to(federation.Recovering, r.Steps[s.step], causeNone, now)
 }
 
-func (s *state) to(status federation.HealthStatus, percent uint8, c cause, now moment) {
+func (s *state) set(status federation.HealthStatus, percent uint8, c cause, now moment) {
 	s.status, s.percent, s.cause, s.since = status, percent, c, now
 	if status == federation.Healthy || status == federation.HealthUnknown {
 		s.reason = nil
 	}
 }
 
-// due is when time alone changes the state next; zero: never.
+// due returns when tick changes the state next, or zero for never.
 func (s *state) due(o *Options) moment {
-	switch s.status {
-	case federation.Recovering:
-		return s.since.add(o.Recovery.Step)
-	case federation.Unhealthy:
-		if s.cause != causeProbe && s.failures == 0 {
-			return s.until
-		}
-	case federation.Healthy, federation.HealthUnknown:
+	switch {
+	case s.status == federation.Recovering:
+		return s.since.add(o.RecoveryStep)
+	case s.status == federation.Unhealthy && s.cause != causeProbe && s.failures == 0:
+		return s.until
 	}
 	return 0
 }

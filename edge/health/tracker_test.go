@@ -189,7 +189,7 @@ func TestUnusedEndpointOfAnotherZoneTakesLittle(t *testing.T) {
 			all.Go(func() { far.Success(time.Now().UnixNano()) })
 		}
 		all.Wait()
-		if _, total := far.experienced().sums(time.Now().UnixNano()); total != 8 {
+		if _, total := far.ensureHistory().sums(time.Now().UnixNano()); total != 8 {
 			t.Errorf("%d of 8 first outcomes counted", total)
 		}
 		time.Sleep(5 * time.Second)
@@ -217,7 +217,7 @@ func TestReportsFromManyGoroutines(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		failures, total := tr.experienced().sums(time.Now().UnixNano())
+		failures, total := tr.ensureHistory().sums(time.Now().UnixNano())
 		if total != 16_000 || failures != 1600 {
 			t.Errorf("counted %d failures of %d, want 1600 of 16000", failures, total)
 		}

@@ -7,7 +7,7 @@ import (
 
 const (
 	bucketSpan  = 10 * time.Second
-	bucketCount = 8 // six make the window; the others are being left and entered
+	bucketCount = 8 // six form the window; the other two are a margin at its ends
 	windowSpan  = 60 * time.Second
 )
 
@@ -29,7 +29,7 @@ type window struct {
 	buckets [bucketCount]atomic.Uint64
 }
 
-// epochOf numbers the buckets of all time; a slot's epoch wraps after 60 days.
+// epochOf returns the bucket of a time as a slot and an epoch. Epochs wrap after 60 days.
 func epochOf(now int64) (slot int, epoch uint64) {
 	n := uint64(now) / uint64(bucketSpan)
 	return int(n % bucketCount), (n / bucketCount) & 0xffff
@@ -68,11 +68,11 @@ func (w *window) open(b *atomic.Uint64, old, epoch, first uint64) bool {
 	if b.CompareAndSwap(old, epoch<<epochShift|first) {
 		return true
 	}
-	b.Add(first) // somebody else has opened it
+	b.Add(first) // another goroutine has opened it
 	return false
 }
 
-// sums adds the last minute up, the bucket of now included.
+// sums returns the counts of the last minute, including the current bucket.
 func (w *window) sums(now int64) (failures, total uint64) {
 	for back := range int64(windowSpan / bucketSpan) {
 		at := now - back*int64(bucketSpan)
@@ -88,7 +88,7 @@ func (w *window) sums(now int64) (failures, total uint64) {
 	return failures, total
 }
 
-// successes counts them since the bucket of a time began, at most a minute ago.
+// successes counts the successes from the bucket of since, which is at most a minute ago.
 func (w *window) successes(since, now int64) (n uint64) {
 	for at := since - since%int64(bucketSpan); at <= now; at += int64(bucketSpan) {
 		slot, epoch := epochOf(at)
