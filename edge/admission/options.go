@@ -1,4 +1,4 @@
-// Package admission lets a bounded number of requests wait their turn for a place.
+// Package admission queues a bounded number of requests until a slot is free.
 package admission
 
 import (
@@ -20,8 +20,7 @@ const (
 type Options struct {
 	// Size is how many requests may wait, 0 to MaxSize; 0: none.
 	Size int
-	// Wait is how long a request waits at most, MinWait to MaxWait; of no
-	// meaning when Size is 0.
+	// Wait is the longest wait, MinWait to MaxWait. It is ignored if Size is 0.
 	Wait time.Duration
 }
 
@@ -29,17 +28,10 @@ type Options struct {
 func (o Options) Validate() error {
 	var wrong federation.FieldErrors
 	if o.Size < 0 || o.Size > MaxSize {
-		wrong = append(wrong, federation.FieldError{
-			Field: "size", Found: strconv.Itoa(o.Size), Allowed: fmt.Sprintf("0 to %d requests", MaxSize),
-		})
+		wrong.Add("size", strconv.Itoa(o.Size), fmt.Sprintf("0 to %d requests", MaxSize))
 	}
 	if o.Size != 0 && (o.Wait < MinWait || o.Wait > MaxWait) {
-		wrong = append(wrong, federation.FieldError{
-			Field: "wait", Found: o.Wait.String(), Allowed: fmt.Sprintf("%v to %v", MinWait, MaxWait),
-		})
+		wrong.Add("wait", o.Wait.String(), fmt.Sprintf("%v to %v", MinWait, MaxWait))
 	}
-	if len(wrong) > 0 {
-		return wrong
-	}
-	return nil
+	return wrong.Err()
 }

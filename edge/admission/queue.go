@@ -7,100 +7,93 @@ import (
 	"time"
 )
 
-// Why a request does not wait, or no longer.
+// Errors of [Queue.Join] and [Waiter.AwaitTurn].
 var (
-	// ErrFull: as many wait as may.
-	ErrFull = errors.New("queue for a place is full")
-	// ErrTimeout: no place came in time.
-	ErrTimeout = errors.New("no place in time")
-	// ErrInterrupted: see [Waiter.Interrupt].
-	ErrInterrupted = errors.New("wait for a place was interrupted")
-	// ErrClosed: see [Queue.Close].
-	ErrClosed = errors.New("queue for a place is closed")
+	ErrFull        = errors.New("the request queue is full")
+	ErrTimeout     = errors.New("timed out in the request queue")
+	ErrInterrupted = errors.New("the wait in the request queue was interrupted")
+	ErrClosed      = errors.New("the request queue is closed")
 )
 
-// unknown stands for a number of free places that nobody counted: more than
-// there can be, and so little that adding it never overflows.
-const unknown = int64(1) << 32
+// manySlots stands for an unknown number of free slots. It is more than can exist, and small
+// enough that adding it never overflows.
+const manySlots = int64(1) << 32
 
-// Queue is where requests wait for places that are all the same to them,
-// strictly first come, first served: only the first of them tries to take a
-// place, and tells the next one. It does not know the places: whoever gives one
-// back calls [Queue.Freed], which costs one atomic load while nobody waits.
+// Queue holds requests that wait for interchangeable slots, strictly first come, first served.
+// Only the first waiter tries to take a slot, and then wakes the next. The queue does not own
+// the slots: their owner calls [Queue.Freed], which costs one atomic load if the queue is
+// empty.
 //
-// No place is missed: a request joins before it tries, and a place is free
-// before Freed looks whether somebody waits, so that one of the two sees the
-// other.
+// No free slot is missed. A request joins before it tries, and a slot is free before Freed
+// checks for waiters, so one of the two sees the other.
 type Queue struct {
 	waiting  atomic.Int64 // waiters in the list; written under mu
-	refused  atomic.Uint64
+	rejected atomic.Uint64
 	timeouts atomic.Uint64
 	closed   atomic.Bool // written under mu
 
 	mu          sync.Mutex
 	opts        Options // mu
 	first, last *Waiter // mu
-	// free is how many places may be free of which the first does not yet know
-	// that others have them; while there are any it is its turn. 0 when nobody
-	// waits.
+	// free is how many slots may be free. While it is positive, it is the first waiter's turn.
+	// It is 0 if the queue is empty.
 	free int64 // mu
 }
 
 // NewQueue returns an empty queue. The options must be valid.
 func NewQueue(o Options) *Queue { return &Queue{opts: o} }
 
-// SetOptions changes the options for those who come from now on. They must be
-// valid.
+// SetOptions changes the options for new waiters. They must be valid.
 func (q *Queue) SetOptions(o Options) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.opts = o
 }
 
-// Waiting is how many requests wait. Who comes while any does joins them
-// instead of trying first: it would take the place of one that waits.
+// Waiting returns the number of waiters. If there are any, a new request must join them
+// instead of taking a slot ahead of them.
 func (q *Queue) Waiting() int64 { return q.waiting.Load() }
 
-// Rejected counts those that found the queue full.
-func (q *Queue) Rejected() uint64 { return q.refused.Load() }
+// Rejected returns how many requests found the queue full.
+func (q *Queue) Rejected() uint64 { return q.rejected.Load() }
 
-// Timeouts counts those that waited in vain.
+// Timeouts returns how many waiters timed out.
 func (q *Queue) Timeouts() uint64 { return q.timeouts.Load() }
 
-// Freed says that a place was given back.
+// Freed reports that one slot was released.
 func (q *Queue) Freed() {
 	if q.waiting.Load() > 0 {
-		q.news(1)
+		q.addFree(1)
 	}
 }
 
-// Changed says that any number of places may have come: a limit was raised, an
+// Changed reports that any number of slots may be free, because a limit was raised or an
 // endpoint became usable.
 func (q *Queue) Changed() {
 	if q.waiting.Load() > 0 {
-		q.news(unknown)
+		q.addFree(manySlots)
 	}
 }
 
-func (q *Queue) news(places int64) {
+func (q *Queue) addFree(slots int64) {
 	q.mu.Lock()
 	var turn *Waiter
 	if q.first != nil {
 		if q.free == 0 {
 			turn = q.first
 		}
-		q.free += places
+		q.free += slots
 	}
 	q.mu.Unlock()
 	turn.signal()
 }
 
-// Close ends the queue: who waits, or comes, gets [ErrClosed].
+// Close makes all current and future waiters fail with [ErrClosed].
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed.Store(true)
 	var all []*Waiter
-	for w := q.first; w != nil; w = w.behind {
+	for w := q.first; w != nil; w = w.next {
 		all = append(all, w)
 	}
 	q.mu.Unlock()
@@ -109,8 +102,8 @@ func (q *Queue) Close() {
 	}
 }
 
-// Join lines up, if there is room; else the error is [ErrFull]. The waiter
-// has to leave again: by Turn's error, or by Took or Leave.
+// Join adds a waiter, or returns [ErrFull] or [ErrClosed]. The waiter must call Acquired or
+// Leave, unless AwaitTurn returns an error.
 func (q *Queue) Join() (*Waiter, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -118,24 +111,23 @@ func (q *Queue) Join() (*Waiter, error) {
 		return nil, ErrClosed
 	}
 	if q.waiting.Load() >= int64(q.opts.Size) {
-		q.refused.Add(1)
+		q.rejected.Add(1)
 		return nil, ErrFull
 	}
-	w := &Waiter{q: q, until: time.Now().Add(q.opts.Wait), wake: make(chan struct{}, 1), before: q.last}
+	w := &Waiter{q: q, until: time.Now().Add(q.opts.Wait), wake: make(chan struct{}, 1), prev: q.last}
 	if q.last == nil {
 		q.first = w
-		// What came free before it was here, nobody has told.
-		q.free = unknown
+		// Slots that were released while the queue was empty were not counted.
+		q.free = manySlots
 	} else {
-		q.last.behind = w
+		q.last.next = w
 	}
 	q.last = w
 	q.waiting.Add(1)
 	return w, nil
 }
 
-// Waiter is a request in a queue. Its methods but Interrupt are for one
-// goroutine.
+// Waiter is a request in a queue. Only Interrupt may be called from other goroutines.
 type Waiter struct {
 	q           *Queue
 	until       time.Time
@@ -143,16 +135,16 @@ type Waiter struct {
 	interrupted atomic.Bool
 	timer       *time.Timer // nil until it sleeps
 
-	before, behind *Waiter // q.mu
-	left           bool    // q.mu
-	trying         bool    // q.mu; since its last Turn
-	told           int64   // q.mu; what q.free was then
+	prev, next *Waiter // q.mu
+	left       bool    // q.mu
+	trying     bool    // q.mu; AwaitTurn has returned nil, and the result is not known yet
+	freeAtTurn int64   // q.mu; q.free at that time
 }
 
-// AwaitTurn blocks until it is the waiter's turn to try to take a place. If it gets
-// one it calls Took, if not, it calls Turn again. It ends with [ErrTimeout]
-// after the queue's Wait or at the deadline, whichever is first (a zero
-// deadline is none), with [ErrInterrupted] or with [ErrClosed]; the waiter has then left.
+// AwaitTurn blocks until the waiter may try to take a slot. If it gets one, it calls Acquired;
+// otherwise it calls AwaitTurn again. [ErrTimeout] is returned after Options.Wait or at the
+// deadline, whichever is first; a zero deadline means none. The other errors are
+// [ErrInterrupted] and [ErrClosed]. After an error, the waiter has left the queue.
 func (w *Waiter) AwaitTurn(deadline time.Time) error {
 	if deadline.IsZero() || w.until.Before(deadline) {
 		deadline = w.until
@@ -166,7 +158,7 @@ func (w *Waiter) AwaitTurn(deadline time.Time) error {
 			w.Leave()
 			return ErrClosed
 		}
-		if w.turn() {
+		if w.takeTurn() {
 			return nil
 		}
 		if !w.sleep(deadline) {
@@ -177,27 +169,26 @@ func (w *Waiter) AwaitTurn(deadline time.Time) error {
 	}
 }
 
-// turn reports whether it is the waiter's, after a try that failed too.
-func (w *Waiter) turn() bool {
+// takeTurn records a failed try, if any, and reports whether it is the waiter's turn.
+func (w *Waiter) takeTurn() bool {
 	q := w.q
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	w.missed()
 	w.trying = q.first == w && q.free > 0
-	w.told = q.free
+	w.freeAtTurn = q.free
 	return w.trying
 }
 
-// missed notes that a try found nothing: what had been told before it is void.
-// Held under q.mu.
+// missed records a failed try: the slots reported before it are taken. The caller holds q.mu.
 func (w *Waiter) missed() {
 	if w.trying {
 		w.trying = false
-		w.q.free = max(0, w.q.free-w.told)
+		w.q.free = max(0, w.q.free-w.freeAtTurn)
 	}
 }
 
-// sleep reports whether something happened before the deadline.
+// sleep reports whether the waiter was woken before the deadline.
 func (w *Waiter) sleep(deadline time.Time) bool {
 	if w.timer == nil {
 		w.timer = time.NewTimer(time.Until(deadline))
@@ -212,7 +203,7 @@ func (w *Waiter) sleep(deadline time.Time) bool {
 	}
 }
 
-// Acquired leaves the queue with a place.
+// Acquired leaves the queue with a slot.
 func (w *Waiter) Acquired() {
 	w.q.mu.Lock()
 	w.trying = false
@@ -222,8 +213,7 @@ func (w *Waiter) Acquired() {
 	turn.signal()
 }
 
-// Leave leaves the queue without a place, if the waiter has not left yet. Like
-// another Turn, it says that the try after the last one found no place.
+// Leave leaves the queue without a slot, which counts as a failed try. It is idempotent.
 func (w *Waiter) Leave() {
 	w.q.mu.Lock()
 	var turn *Waiter
@@ -235,22 +225,21 @@ func (w *Waiter) Leave() {
 	turn.signal()
 }
 
-// remove takes the waiter out, and returns whose turn it is because of that.
-// Held under q.mu.
+// remove unlinks the waiter and returns the one to wake, or nil. The caller holds q.mu.
 func (w *Waiter) remove() (turn *Waiter) {
 	q := w.q
 	w.left = true
-	if w.before == nil {
-		q.first, turn = w.behind, w.behind
+	if w.prev == nil {
+		q.first, turn = w.next, w.next
 	} else {
-		w.before.behind = w.behind
+		w.prev.next = w.next
 	}
-	if w.behind == nil {
-		q.last = w.before
+	if w.next == nil {
+		q.last = w.prev
 	} else {
-		w.behind.before = w.before
+		w.next.prev = w.prev
 	}
-	w.before, w.behind = nil, nil
+	w.prev, w.next = nil, nil
 	q.waiting.Add(-1)
 	if w.timer != nil {
 		w.timer.Stop()
@@ -270,13 +259,13 @@ func (w *Waiter) Interrupt() {
 	w.signal()
 }
 
-// signal has the waiter, if there is one, look what has changed.
+// signal wakes the waiter, which may be nil.
 func (w *Waiter) signal() {
 	if w == nil {
 		return
 	}
 	select {
 	case w.wake <- struct{}{}:
-	default: // it will look anyway
+	default: // already signalled
 	}
 }

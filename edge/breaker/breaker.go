@@ -1,6 +1,7 @@
 package breaker
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"sync"
@@ -10,7 +11,7 @@ import (
 	"github.com/sony/gobreaker/v2"
 )
 
-// State is what a breaker lets through.
+// State is the state of a breaker.
 type State uint8
 
 // The states.
@@ -26,7 +27,7 @@ const (
 
 var stateNames = [...]string{"unknown", "closed", "half-open", "open"}
 
-// String is the name in logs, metrics and the API.
+// String returns the name in logs, metrics and the API.
 func (s State) String() string {
 	if int(s) >= len(stateNames) {
 		return "unknown"
@@ -34,41 +35,39 @@ func (s State) String() string {
 	return stateNames[s]
 }
 
-// Ticket is the permission for one request. The outcome of a request is
-// reported with its ticket, once; what was permitted before the breaker last
-// changed its state no longer counts. The zero Ticket never counts.
+// Ticket is the permission for one request. Report the request's outcome with it, once.
+// Outcomes are ignored for the zero Ticket and for tickets from before the last change of
+// state.
 type Ticket uint64
 
-// Trial reports whether the ticket is one of the few given half open. Whether
-// the endpoint is used again waits for the outcome, which is therefore to be
-// reported as soon as it shows: at the head of an answer that may last.
+// Trial reports whether a half-open breaker issued the ticket. The breaker waits for its
+// outcome, so report that as soon as the response's header arrives.
 func (t Ticket) Trial() bool { return stateOf(uint64(t)) == HalfOpen }
 
-// Breaker is the circuit breaker of one endpoint, safe for concurrent use.
+// Breaker is the circuit breaker of one endpoint. It is safe for concurrent use.
 //
-// Its rules are gobreaker's, of a breaker whose Interval is Options.Window and
-// whose requests are, while it is closed, counted when they end. The library is
-// told of what can change the state: failures, and everything half open.
-// Successes of a closed breaker are only counted, here; the library's question
-// whether it is to open is answered with both counts.
+// It behaves like a gobreaker whose Interval is Options.Window and that, while closed, counts
+// requests when they end. The library sees only the outcomes that can change the state:
+// failures, and all outcomes while half-open. Successes while closed are counted here, without
+// a lock, and readyToTrip combines both counts.
 type Breaker struct {
 	opts     Options
 	onChange func(from, to State)
-	base     time.Time // what times here are counted from
+	base     time.Time // the origin of end
 
-	// mode is an epoch, a new one with every change of the state, above the
-	// state in the lowest two bits. A ticket is the mode it was given in.
+	// mode holds the state in its lowest two bits, and above them an epoch that grows with
+	// each change of state. A ticket is the mode at the time it was issued.
 	mode atomic.Uint64
 	// end is when the window or the open time is over, in nanoseconds since
 	// base. It is never before the library's own end.
 	end       atomic.Int64
 	successes atomic.Uint64 // of the window
-	trials    atomic.Int64  // tickets given half open, without those ignored; written under mu
+	trials    atomic.Int64  // tickets issued while half-open, minus ignored ones; written under mu
 
-	mu       sync.Mutex // orders what the library is told
+	mu       sync.Mutex // serialises calls of the library
 	library  *gobreaker.CircuitBreaker[struct{}]
 	failures uint32 // mu; of the window
-	changed  change // mu; not yet told
+	changed  change // mu; not yet passed to onChange
 }
 
 // change is a change of the state; without one, to is StateUnknown.
@@ -83,36 +82,34 @@ var errFailed = errors.New("request failed")
 func succeeded() (struct{}, error) { return struct{}{}, nil }
 func failed() (struct{}, error)    { return struct{}{}, errFailed }
 
-// New returns a closed breaker. The options must be valid. onChange, which may
-// be nil, is told of each change of the state by the goroutine that brought it
-// about, outside of any lock.
+// New returns a closed breaker. The options must be valid. onChange is optional. The goroutine
+// that changes the state calls it, without holding a lock.
 func New(o Options, onChange func(from, to State)) *Breaker {
-	o = o.withDefaults()
+	o.Window = cmp.Or(o.Window, o.OpenFor)
+	o.HalfOpenRequests = cmp.Or(o.HalfOpenRequests, DefaultHalfOpenRequests)
 	b := &Breaker{opts: o, onChange: onChange, base: time.Now()}
 	b.library = gobreaker.NewCircuitBreaker[struct{}](gobreaker.Settings{
 		MaxRequests:   uint32(o.HalfOpenRequests),
 		Interval:      o.Window,
 		Timeout:       o.OpenFor,
 		ReadyToTrip:   b.readyToTrip,
-		OnStateChange: b.follow,
+		OnStateChange: b.onStateChange,
 	})
 	b.mode.Store(1<<stateBits | uint64(Closed))
 	b.newWindow()
 	return b
 }
 
-// State is the present state; it notices that the open time is over.
+// State returns the current state, after checking whether the open time has ended.
 func (b *Breaker) State() State {
 	now := time.Now()
-	if !b.over(now) {
+	if !b.expired(now) {
 		return stateOf(b.mode.Load())
 	}
 	b.mu.Lock()
+	defer b.unlock()
 	b.catchUp(now)
-	state, told := stateOf(b.mode.Load()), b.take()
-	b.mu.Unlock()
-	b.tell(told)
-	return state
+	return stateOf(b.mode.Load())
 }
 
 // Admits reports whether a request would get a ticket now. It is cheap: one
@@ -121,54 +118,40 @@ func (b *Breaker) Admits() bool {
 	if stateOf(b.mode.Load()) == Closed {
 		return true
 	}
-	switch b.State() {
-	case Closed:
-		return true
-	case HalfOpen:
-		return b.trials.Load() < int64(b.opts.HalfOpenRequests)
-	default:
-		return false
-	}
+	state := b.State()
+	return state == Closed || state == HalfOpen && b.trials.Load() < int64(b.opts.HalfOpenRequests)
 }
 
-// Enter asks for a ticket.
+// Enter returns a ticket, or false if the breaker admits no request.
 func (b *Breaker) Enter() (Ticket, bool) {
 	if mode := b.mode.Load(); stateOf(mode) == Closed {
 		return Ticket(mode), true
 	}
 	b.mu.Lock()
+	defer b.unlock()
 	b.catchUp(time.Now())
 	mode := b.mode.Load()
-	admitted := stateOf(mode) == Closed
 	if stateOf(mode) == HalfOpen && b.trials.Load() < int64(b.opts.HalfOpenRequests) {
 		b.trials.Add(1)
-		admitted = true
-	}
-	told := b.take()
-	b.mu.Unlock()
-	b.tell(told)
-	if !admitted {
+	} else if stateOf(mode) != Closed {
 		return 0, false
 	}
 	return Ticket(mode), true
 }
 
-// Success reports that the endpoint did what it was asked, at now, which is to
-// come from time.Now.
+// Success reports a successful request. now must come from time.Now.
 func (b *Breaker) Success(t Ticket, now time.Time) {
-	if mode := b.mode.Load(); uint64(t) == mode && stateOf(mode) == Closed && !b.over(now) {
+	if mode := b.mode.Load(); uint64(t) == mode && stateOf(mode) == Closed && !b.expired(now) {
 		b.successes.Add(1)
 		return
 	}
 	b.report(t, false)
 }
 
-// Failure reports that the endpoint failed. Failures of the client's are
-// ignored instead: see [Breaker.Ignore].
+// Failure reports that the endpoint failed. For failures of the client, use [Breaker.Ignore].
 func (b *Breaker) Failure(t Ticket) { b.report(t, true) }
 
-// Ignore gives a ticket back without saying anything about the endpoint: the
-// client went away, or nothing was sent.
+// Ignore returns a ticket without an outcome: the client left, or nothing was sent.
 func (b *Breaker) Ignore(t Ticket) {
 	if !t.Trial() {
 		return
@@ -183,6 +166,7 @@ func (b *Breaker) Ignore(t Ticket) {
 // report counts an outcome.
 func (b *Breaker) report(t Ticket, failure bool) {
 	b.mu.Lock()
+	defer b.unlock()
 	b.catchUp(time.Now())
 	switch mode := b.mode.Load(); {
 	case uint64(t) != mode:
@@ -193,39 +177,34 @@ func (b *Breaker) report(t Ticket, failure bool) {
 	default:
 		_, _ = b.library.Execute(succeeded)
 	}
-	told := b.take()
-	b.mu.Unlock()
-	b.tell(told)
 }
 
-// catchUp lets the library notice what time alone has changed. Held under mu.
+// catchUp applies the end of the window or of the open time. The caller holds mu.
 func (b *Breaker) catchUp(now time.Time) {
-	if !b.over(now) {
+	if !b.expired(now) {
 		return
 	}
-	// The library's end was before ours: it opens halfway, or forgets what it
-	// counted in the window.
+	// The library's time has ended too, so this makes it half-open or resets its counts.
 	b.library.State()
 	if stateOf(b.mode.Load()) == Closed {
 		b.newWindow()
 	}
 }
 
-// over reports whether the window or the open time is.
-func (b *Breaker) over(now time.Time) bool { return int64(now.Sub(b.base)) > b.end.Load() }
+// expired reports whether the window or the open time has ended.
+func (b *Breaker) expired(now time.Time) bool { return int64(now.Sub(b.base)) > b.end.Load() }
 
-// newWindow begins to count anew, just after the library did. Held under mu.
+// newWindow resets the counts, just after the library did. The caller holds mu.
 func (b *Breaker) newWindow() {
 	b.failures = 0
 	b.successes.Store(0)
 	b.end.Store(int64(time.Since(b.base) + b.opts.Window))
 }
 
-// readyToTrip answers the library whether a closed breaker is to open, at a
-// failure. It is called under mu.
+// readyToTrip reports whether a failure opens a closed breaker. The library calls it under mu.
 func (b *Breaker) readyToTrip(counts gobreaker.Counts) bool {
 	if counts.TotalFailures != b.failures+1 {
-		// Its window ended in the moment by which its clock is ahead of ours.
+		// The library's window ends slightly earlier, and has just done so.
 		b.newWindow()
 	}
 	b.failures = counts.TotalFailures
@@ -233,8 +212,8 @@ func (b *Breaker) readyToTrip(counts gobreaker.Counts) bool {
 	return finished >= float64(b.opts.MinRequests) && failures/finished >= b.opts.FailureRatio
 }
 
-// follow takes over a change of the library's state. It is called under mu.
-func (b *Breaker) follow(_ string, _, to gobreaker.State) {
+// onStateChange copies the library's new state. The library calls it under mu.
+func (b *Breaker) onStateChange(_ string, _, to gobreaker.State) {
 	mode := b.mode.Load()
 	b.changed.from = stateOf(mode)
 	b.trials.Store(0)
@@ -252,14 +231,11 @@ func (b *Breaker) follow(_ string, _, to gobreaker.State) {
 	b.mode.Store((mode>>stateBits+1)<<stateBits | uint64(b.changed.to))
 }
 
-// take returns the change that is still to be told. Held under mu.
-func (b *Breaker) take() change {
-	told := b.changed
+// unlock releases mu, and then reports a change of state to onChange.
+func (b *Breaker) unlock() {
+	c := b.changed
 	b.changed = change{}
-	return told
-}
-
-func (b *Breaker) tell(c change) {
+	b.mu.Unlock()
 	if c.to != StateUnknown && b.onChange != nil {
 		b.onChange(c.from, c.to)
 	}

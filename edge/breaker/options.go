@@ -23,20 +23,19 @@ const (
 
 // Options describe when a breaker opens and how it closes again.
 type Options struct {
-	// FailureRatio of a window's finished requests, 0.01 to 1, opens the
-	// breaker when it is reached.
+	// FailureRatio is the share of failures among a window's finished requests that opens the
+	// breaker, 0.01 to 1.
 	FailureRatio float64
 	// MinRequests is how many requests of a window must have finished before
 	// the ratio counts, 1 to MaxMinRequests.
 	MinRequests int
-	// OpenFor is how long nothing passes, MinDuration to MaxDuration.
+	// OpenFor is how long the breaker stays open, MinDuration to MaxDuration.
 	OpenFor time.Duration
-	// Window is after which time counting begins anew while the breaker is
-	// closed, MinDuration to MaxDuration; 0 stands for OpenFor.
+	// Window is how often a closed breaker resets its counts, MinDuration to MaxDuration.
+	// Defaults to OpenFor.
 	Window time.Duration
-	// HalfOpenRequests is how many requests pass half open, and how many of them must
-	// succeed in a row to close the breaker, 1 to MaxTrials; 0 stands for
-	// DefaultTrials.
+	// HalfOpenRequests is how many requests a half-open breaker admits, 1 to
+	// MaxHalfOpenRequests. It closes if all succeed. Defaults to DefaultHalfOpenRequests.
 	HalfOpenRequests int
 }
 
@@ -54,45 +53,28 @@ func Profile(name string) (o Options, ok bool) {
 	return Options{}, false
 }
 
-// Profiles are the names that [Profile] knows.
+// Profiles returns the names that [Profile] knows.
 func Profiles() []string { return []string{"high-frequency", "steady", "low-frequency"} }
 
 // Validate returns nil or a [federation.FieldErrors].
 func (o Options) Validate() error {
 	var wrong federation.FieldErrors
-	refuse := func(field, found, allowed string) {
-		wrong = append(wrong, federation.FieldError{Field: field, Found: found, Allowed: allowed})
-	}
-	// Written so that NaN is refused.
+	// Written so that NaN is rejected.
 	if !(o.FailureRatio >= minFailureRatio && o.FailureRatio <= 1) {
-		refuse("failure_ratio", strconv.FormatFloat(o.FailureRatio, 'g', -1, 64), fmt.Sprintf("%g to 1", minFailureRatio))
+		wrong.Add("failure_ratio", strconv.FormatFloat(o.FailureRatio, 'g', -1, 64), fmt.Sprintf("%g to 1", minFailureRatio))
 	}
 	if o.MinRequests < 1 || o.MinRequests > MaxMinRequests {
-		refuse("min_requests", strconv.Itoa(o.MinRequests), fmt.Sprintf("1 to %d requests", MaxMinRequests))
+		wrong.Add("min_requests", strconv.Itoa(o.MinRequests), fmt.Sprintf("1 to %d requests", MaxMinRequests))
 	}
 	duration := fmt.Sprintf("%v to %v", MinDuration, MaxDuration)
 	if o.OpenFor < MinDuration || o.OpenFor > MaxDuration {
-		refuse("open_for", o.OpenFor.String(), duration)
+		wrong.Add("open_for", o.OpenFor.String(), duration)
 	}
 	if o.Window != 0 && (o.Window < MinDuration || o.Window > MaxDuration) {
-		refuse("window", o.Window.String(), duration)
+		wrong.Add("window", o.Window.String(), duration)
 	}
 	if o.HalfOpenRequests < 0 || o.HalfOpenRequests > MaxHalfOpenRequests {
-		refuse("half_open_requests", strconv.Itoa(o.HalfOpenRequests), fmt.Sprintf("1 to %d requests", MaxHalfOpenRequests))
+		wrong.Add("half_open_requests", strconv.Itoa(o.HalfOpenRequests), fmt.Sprintf("1 to %d requests", MaxHalfOpenRequests))
 	}
-	if len(wrong) > 0 {
-		return wrong
-	}
-	return nil
-}
-
-// withDefaults fills in what 0 stands for.
-func (o Options) withDefaults() Options {
-	if o.Window == 0 {
-		o.Window = o.OpenFor
-	}
-	if o.HalfOpenRequests == 0 {
-		o.HalfOpenRequests = DefaultHalfOpenRequests
-	}
-	return o
+	return wrong.Err()
 }

@@ -1,7 +1,8 @@
-// Package observe is the evidence of requests: the access log and the metrics.
+// Package observe writes the access log and the request metrics.
 package observe
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,16 +13,15 @@ import (
 )
 
 const (
-	// gather is how long the first line of a batch waits for others: the
-	// writer wakes a few times a second, not once a request.
-	gather = 50 * time.Millisecond
+	// batchDelay is how long the first line of a batch waits for others, so that the writer
+	// wakes a few times a second instead of once per request.
+	batchDelay = 50 * time.Millisecond
 	// wakeAt is how many lines wake the writer before that.
 	wakeAt = 256
-	// chunk is about how many bytes go to the output at once.
-	chunk = 64 << 10
-	// lineText is the room for the strings of a line, on average over a full
-	// queue: what is longer uses the room of others.
-	lineText = 1 << 10
+	// writeSize is about how many bytes go to the output at once.
+	writeSize = 64 << 10
+	// textPerLine is the average room for a line's strings in a full queue, in bytes.
+	textPerLine = 1 << 10
 
 	defaultQueue = 8192
 	maxQueue     = 1_000_000
@@ -31,14 +31,14 @@ const (
 type AccessLogOptions struct {
 	// Output gets whole lines, many with one Write, from one goroutine.
 	Output io.Writer
-	// Queue is how many lines, and KiB of their strings, may wait to be
-	// written, 1 to 1,000,000; 8192 when 0. Lines beyond are dropped and
-	// counted: a request never waits for the log.
+	// Queue is how many lines, and KiB of their strings, may wait to be written, 1 to
+	// 1,000,000. Defaults to 8192. Further lines are dropped and counted: a request never
+	// waits for the log.
 	Queue int
 	// Query adds the query string. It often holds secrets (tokens, e-mail
 	// addresses, signatures), so it is left out unless asked for.
 	Query bool
-	// Registerer gets the log's own metrics; nil: none.
+	// Registerer gets the log's own metrics. Optional.
 	Registerer prometheus.Registerer
 }
 
@@ -52,12 +52,12 @@ func (o AccessLogOptions) validate() error {
 	return nil
 }
 
-// AccessLog writes one JSON object a line and request, off the request path.
+// AccessLog writes one JSON line per request, off the request path.
 // It is safe for concurrent use.
 type AccessLog struct {
 	output  io.Writer
 	queue   int
-	counted counters
+	metrics logMetrics
 
 	first chan struct{} // a batch got its first line
 	many  chan struct{} // a batch has wakeAt lines
@@ -66,21 +66,19 @@ type AccessLog struct {
 	filling *batch // guarded by mu
 	writing int    // guarded by mu: lines taken out, but not yet written
 
-	// Of the goroutine of Run.
+	// Only the goroutine of Run uses the rest.
 	spare   *batch
 	encoder encoder
 	lines   []byte
 }
 
-// NewAccessLog returns a log that takes lines; [AccessLog.Run] writes them.
+// NewAccessLog returns a log that queues lines. [AccessLog.Run] writes them.
 func NewAccessLog(o AccessLogOptions) (*AccessLog, error) {
-	if o.Queue == 0 {
-		o.Queue = defaultQueue
-	}
+	o.Queue = cmp.Or(o.Queue, defaultQueue)
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	l := &AccessLog{
+	return &AccessLog{
 		output:  o.Output,
 		queue:   o.Queue,
 		first:   make(chan struct{}, 1),
@@ -88,22 +86,18 @@ func NewAccessLog(o AccessLogOptions) (*AccessLog, error) {
 		filling: &batch{},
 		spare:   &batch{},
 		encoder: encoder{query: o.Query},
-	}
-	if err := l.counted.register(o.Registerer); err != nil {
-		return nil, fmt.Errorf("register access log metrics: %w", err)
-	}
-	return l, nil
+		metrics: newLogMetrics(o.Registerer),
+	}, nil
 }
 
-// Log takes the line of one request. It never blocks on the output and keeps
-// nothing of r.
+// Log queues a copy of the record. It never blocks on the output.
 func (l *AccessLog) Log(r *Record) {
 	size := r.textSize()
 	l.mu.Lock()
 	waiting := len(l.filling.records) + l.writing
-	if waiting >= l.queue || l.filling.size+size > l.queue*lineText {
+	if waiting >= l.queue || l.filling.size+size > l.queue*textPerLine {
 		l.mu.Unlock()
-		l.counted.dropped.Add(1)
+		l.metrics.dropped.Inc()
 		return
 	}
 	l.filling.add(r, size)
@@ -124,12 +118,11 @@ func signal(c chan struct{}) {
 	}
 }
 
-// Run writes what is logged within 100 ms, until ctx ends; then it writes what
-// is left and returns nil. An output that fails loses the lines it was given,
-// which are counted, and is tried again with the next ones; one that blocks for
-// good blocks the end of Run. Two of it must not run at once.
+// Run writes each line within 100 ms. When ctx ends, it writes the remaining lines and returns
+// nil. Lines of a failed write are counted and lost. An output that blocks forever keeps Run
+// from returning. Run must not be called concurrently.
 func (l *AccessLog) Run(ctx context.Context) error {
-	timer := time.NewTimer(gather)
+	timer := time.NewTimer(batchDelay)
 	defer timer.Stop()
 	for {
 		select {
@@ -138,7 +131,7 @@ func (l *AccessLog) Run(ctx context.Context) error {
 			return nil
 		case <-l.first:
 		}
-		timer.Reset(gather)
+		timer.Reset(batchDelay)
 		select {
 		case <-ctx.Done():
 		case <-l.many:
@@ -148,7 +141,7 @@ func (l *AccessLog) Run(ctx context.Context) error {
 	}
 }
 
-// writeBatch writes what waits now.
+// writeBatch writes the queued lines.
 func (l *AccessLog) writeBatch() {
 	l.mu.Lock()
 	b := l.filling
@@ -158,7 +151,7 @@ func (l *AccessLog) writeBatch() {
 	for i := range b.records {
 		l.lines = l.encoder.encode(l.lines, &b.records[i])
 		encoded++
-		if len(l.lines) >= chunk || i == len(b.records)-1 {
+		if len(l.lines) >= writeSize || i == len(b.records)-1 {
 			l.flush(encoded)
 			encoded = 0
 		}
@@ -176,11 +169,11 @@ func (l *AccessLog) flush(n int) {
 	accepted, err := l.output.Write(data)
 	l.lines = data[:0]
 	if err == nil {
-		l.counted.written.Add(uint64(n))
+		l.metrics.written.Add(float64(n))
 		return
 	}
-	l.counted.failed.Add(uint64(n))
+	l.metrics.failed.Add(float64(n))
 	if accepted > 0 && accepted < len(data) && data[accepted-1] != '\n' {
-		l.lines = append(l.lines, '\n') // the next line is not to lie behind half a line
+		l.lines = append(l.lines, '\n') // end the partial line, so that the next one is readable
 	}
 }

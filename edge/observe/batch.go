@@ -2,8 +2,7 @@ package observe
 
 import "unsafe"
 
-// batch holds lines on their way to the writer, and the memory of their
-// strings, which is used again for the next ones.
+// batch holds queued records and the memory of their strings, which is reused.
 type batch struct {
 	records []Record
 	text    []byte // the block that strings are copied into
@@ -11,14 +10,14 @@ type batch struct {
 }
 
 const (
-	// minBlock is the first block of strings, in bytes.
+	// minBlock is the size of the first block of strings, in bytes.
 	minBlock = 16 << 10
-	// keepLines is how large a batch keeps its memory, in lines of average
-	// size; that of a burst goes back.
+	// keepLines is the largest batch whose memory is reused, in lines of average size. The
+	// memory of a burst is released.
 	keepLines = 4 * wakeAt
 )
 
-// textSize is how many bytes the record's strings have.
+// textSize returns how many bytes the record's strings have.
 func (r *Record) textSize() int {
 	n := 0
 	for _, s := range r.texts() {
@@ -48,12 +47,12 @@ func (b *batch) add(r *Record, size int) {
 
 // reset forgets the records, whose strings are invalid from then on.
 func (b *batch) reset() {
-	if len(b.records) > keepLines || b.size > keepLines*lineText {
+	if len(b.records) > keepLines || b.size > keepLines*textPerLine {
 		*b = batch{}
 		return
 	}
 	b.records, b.text, b.size = b.records[:0], b.text[:0], 0
 }
 
-// view is the bytes as a string, valid as long as they are not written to.
+// view returns b as a string without copying. It is valid until b is written to.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -6,15 +6,14 @@ import (
 	"unicode/utf8"
 )
 
-// encoder writes records as lines of JSON. They are, byte by byte, what slog's
-// JSON handler makes of the same attributes, which is the oracle of a fuzz test;
-// written by hand they cost a quarter of its time and no garbage: see
+// encoder writes records as lines of JSON. A fuzz test checks that the bytes equal those of
+// slog's JSON handler. The encoder takes a quarter of slog's time and does not allocate: see
 // BenchmarkEncode and BenchmarkSlog.
 type encoder struct {
 	query bool
 }
 
-// line is one in the making.
+// line is a line that is being built.
 type line []byte
 
 // encode appends a record's line to out. Durations are in milliseconds.
@@ -58,8 +57,7 @@ func (e *encoder) encode(out []byte, r *Record) []byte {
 	return append(l, "}\n"...)
 }
 
-// peer adds whom the request came from: the client it is attributed to, and
-// the other end of the connection.
+// peer adds the addresses of the client and of the connection's other end.
 func (l line) peer(r *Record) line {
 	l = l.key("client_address")
 	l = append(l, '"')

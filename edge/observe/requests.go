@@ -2,6 +2,7 @@ package observe
 
 import (
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,8 +31,7 @@ type seriesKey struct{ route, subset string }
 // no status has "none".
 var classes = [...]string{"none", "1xx", "2xx", "3xx", "4xx", "5xx"}
 
-// buckets are the upper bounds of the latency histogram: from what a proxy in
-// front of a cache takes to well over the default timeout of a request.
+// buckets are the upper bounds of the latency histogram.
 var buckets = [...]time.Duration{
 	250 * time.Microsecond, 500 * time.Microsecond,
 	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
@@ -40,14 +40,12 @@ var buckets = [...]time.Duration{
 	time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
 }
 
-// maxRungs is how many rungs there may be: as many as leave room for the rest
-// of a cache line in [RequestSeries].
+// maxRungs is the most rungs that fit into the second cache line of [RequestSeries].
 const maxRungs = 6
 
-// RequestSeries counts the requests of a route that took one subset. It is
-// safe for concurrent use. With thousands of routes a request finds its series
-// in no cache, so that what nearly all count lies in the first two lines: the
-// buckets up to 25 ms, and the answers of class 2xx on any rung.
+// RequestSeries counts the requests of one route and subset. It is safe for concurrent use.
+// With thousands of routes, a series is rarely in the CPU's cache. So the counters that most
+// requests need are in its first two cache lines: the buckets up to 25 ms, and 2xx responses.
 type RequestSeries struct {
 	nanos   atomic.Int64
 	buckets [7]atomic.Uint64 // not cumulative
@@ -56,8 +54,8 @@ type RequestSeries struct {
 	retries   atomic.Uint64
 	rungs     uint64 // how many have a name
 
-	slower [len(buckets) + 1 - 7]atomic.Uint64   // the other buckets; the last: longer
-	others [len(classes)][maxRungs]atomic.Uint64 // but 2xx
+	slower [len(buckets) + 1 - 7]atomic.Uint64   // the other buckets; the last is +Inf
+	others [len(classes)][maxRungs]atomic.Uint64 // except 2xx
 }
 
 // class2xx is the index in classes.
@@ -77,8 +75,8 @@ func (s *RequestSeries) requests(rung, class int) *atomic.Uint64 {
 	return &s.others[class][rung]
 }
 
-// NewRequests registers the metrics. rungs are the names of the rungs by
-// index; the first one also takes what has no known index.
+// NewRequests registers the metrics. rungs names the rungs by index. A request with an unknown
+// index counts for the first.
 func NewRequests(reg prometheus.Registerer, rungs []string) (*Requests, error) {
 	if len(rungs) == 0 || len(rungs) > maxRungs {
 		return nil, fmt.Errorf("request metrics: found %d rungs, allowed 1 to %d", len(rungs), maxRungs)
@@ -115,16 +113,10 @@ func (m *Requests) For(route, subset string) *RequestSeries {
 	return s
 }
 
-// Forget drops the series that keep does not want, because no configuration
-// names their route or subset any more. What is still counted on them is lost.
+// Forget drops the series for which keep returns false. Requests that still use such a series
+// are no longer counted.
 func (m *Requests) Forget(keep func(route, subset string) bool) {
-	m.mu.Lock()
-	keys := make([]seriesKey, 0, len(m.series))
-	for key := range m.series {
-		keys = append(keys, key)
-	}
-	m.mu.Unlock()
-	for _, key := range keys {
+	for key := range m.allSeries() {
 		if !keep(key.route, key.subset) {
 			m.mu.Lock()
 			delete(m.series, key)
@@ -162,22 +154,19 @@ func (m *Requests) Describe(out chan<- *prometheus.Desc) {
 	out <- m.retries
 }
 
-// Collect implements [prometheus.Collector]. Of a series it tells what ever
-// counted: 10,000 routes times every rung and class would drown the rest.
+// Collect implements [prometheus.Collector]. It omits counters that are zero: 10,000 routes
+// times every rung and class would be too many series.
 func (m *Requests) Collect(out chan<- prometheus.Metric) {
-	type entry struct {
-		seriesKey
-		*RequestSeries
+	for key, s := range m.allSeries() {
+		m.collect(out, key, s)
 	}
+}
+
+// allSeries returns a copy of the series, for use without the lock.
+func (m *Requests) allSeries() map[seriesKey]*RequestSeries {
 	m.mu.Lock()
-	entries := make([]entry, 0, len(m.series))
-	for key, s := range m.series {
-		entries = append(entries, entry{key, s})
-	}
-	m.mu.Unlock()
-	for _, e := range entries {
-		m.collect(out, e.seriesKey, e.RequestSeries)
-	}
+	defer m.mu.Unlock()
+	return maps.Clone(m.series)
 }
 
 func (m *Requests) collect(out chan<- prometheus.Metric, key seriesKey, s *RequestSeries) {
