@@ -85,13 +85,17 @@ promtool: # checks the alerts of deploy/prometheus
 		mkdir -p .cache/prometheus && cd .cache/prometheus && apt-get -o APT::Sandbox::User=root download -qq prometheus && \
 		dpkg-deb -x prometheus_*.deb . && mv usr/bin/promtool .. && cd .. && rm -r prometheus; }
 
+.PHONY: browser
+browser: # for the test of CORS
+	@command -v chromium >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
+
 .PHONY: test
-test: consul nets grpcurl containers balancers promtool ## Run every test
+test: consul nets grpcurl containers balancers promtool browser ## Run every test
 	go vet $(PACKAGES)
 	go test -timeout 10m $(PACKAGES)
 
 .PHONY: race
-race: consul nets grpcurl containers balancers promtool ## Run every test under the race detector (needs a C compiler)
+race: consul nets grpcurl containers balancers promtool browser ## Run every test under the race detector (needs a C compiler)
 	@command -v $${CC:-gcc} >/dev/null || { apt-get update -qq && apt-get install -y -qq gcc libc6-dev; }
 	CGO_ENABLED=1 go test -race -short -timeout 20m $(PACKAGES)
 

@@ -9,12 +9,14 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/filter/cors"
 	"github.com/grayfed/grayfed/edge/filter/ratelimit"
 )
 
 // routeFilters lists a route's filters in the order in which they run. To add a filter, add
 // one line. The rewrite filter has three keys and follows the others; see FilterChain.
 var routeFilters = []func(*Route, *object){
+	filterKey[cors.Options]("cors", "Lets web pages of other origins call the route; the edge answers their preflights."),
 	filterKey[ratelimit.Options]("rate_limit", "Limits the route's request rate on each edge; excess requests get 429.", "key", "shared"),
 }
 

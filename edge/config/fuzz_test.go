@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
@@ -106,6 +107,9 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 			for field, value := range reflect.ValueOf(f.Config).Fields() {
 				if !value.IsZero() || field.Tag.Get("default") != "" {
 					keys[field.Tag.Get("key")] = value.Interface()
+					if d, ok := value.Interface().(time.Duration); ok {
+						keys[field.Tag.Get("key")] = d.String()
+					}
 				}
 			}
 			spec[f.Key] = keys

@@ -63,7 +63,7 @@ func (b *setBuilder) readRoute(doc *document) {
 		hash.reject(fmt.Sprintf("hash on service %s, whose balance is %s", federation.Quote(r.Service), balance), "a Service document with balance consistent-hash")
 	}
 	r.decodeRewrite(o, valid)
-	o.planned("auth", "transcode", "mirror", "cors", "compression", "cache", "cohort", "fault")
+	o.planned("auth", "transcode", "mirror", "compression", "cache", "cohort", "fault")
 
 	if len(b.problems) == 0 {
 		b.warnIfShadowed(doc.nameKey, r)

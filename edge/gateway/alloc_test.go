@@ -10,6 +10,7 @@ import (
 	"github.com/grayfed/grayfed/edge/breaker"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/filter/cors"
 	"github.com/grayfed/grayfed/edge/filter/ratelimit"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/edge/forward/policy"
@@ -39,6 +40,9 @@ func TestServeAllocatesNothing(t *testing.T) {
 		{name: "rate limit", change: func(c *gateway.Config, _ *Options) {
 			c.Routes[0].Filters = []filter.Config{ratelimit.Options{RPM: ratelimit.MaxRPM, Burst: ratelimit.MaxBurst}}
 		}},
+		{name: "CORS", change: func(c *gateway.Config, _ *Options) {
+			c.Routes[0].Filters = []filter.Config{cors.Options{AllowOrigins: []string{"https://*.test"}, ExposeHeaders: []string{"a"}}}
+		}, spoil: func(x *exchange.Exchange) { x.Request.Header.Add("Origin", "https://app.test") }},
 		{name: "spoofed fields", spoil: func(x *exchange.Exchange) {
 			for _, name := range []string{"X-Forwarded-For", "X-Real-IP", "Forwarded", "X-Request-ID", "X-Forwarded-For"} {
 				x.Request.Header.Add(name, "10.0.0.9")
