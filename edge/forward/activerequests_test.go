@@ -47,7 +47,7 @@ func (u *claimUpstream) RoundTrip(x *exchange.Exchange) error {
 func (u *claimUpstream) Close() error { return nil }
 
 // A cancellation for a lost zone must hit the exchange that waits, or none:
-// never the next one that uses the same state. Requests answer and begin anew
+// never the next one that uses the same state. Requests answer and begin again
 // while all that wait are moved again and again; each must be answered 200, and
 // none may end with a cancellation in it.
 func TestMovingRacesWithAnswers(t *testing.T) {

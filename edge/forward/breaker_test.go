@@ -78,7 +78,7 @@ func TestBreakerOpensAndCloses(t *testing.T) {
 	if state := breakerOf(r).State(); state != breaker.Open {
 		t.Errorf("breaker is %s after a new configuration that says the same", state)
 	}
-	// One with other options begins anew, and opens by the same failures.
+	// One with other options begins again, and opens by the same failures.
 	config = breaking()
 	config.Policies["users"].Breaker.OpenFor = breaker.MinDuration
 	r.Configure(config)
@@ -179,7 +179,7 @@ func TestBreakerTrials(t *testing.T) {
 	c := r.Dial()
 	c.Send("GET / HTTP/1.1\r\nHost: users.test\r\n\r\n")
 	Eventually(t, "it is upstream", func() bool { return origins["a"].Heads.Load() == 4 })
-	r.Send(Request{Method: "GET"}).Expect(t, 503, "no-baseline-usable") // the only trial is under way
+	r.Send(Request{Method: "GET"}).Expect(t, 503, "no-baseline-usable") // the only trial is in flight
 	_ = c.Close()
 	r.Settled()
 	for what, answer := range map[string]string{

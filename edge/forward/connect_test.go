@@ -61,11 +61,11 @@ func TestConnectTimeout(t *testing.T) {
 				config := UsersConfig(federation.Strict)
 				config.Routes[0].Timeouts.Connect = test.connect
 				r.Configure(config)
-				places := []Backend{test.slow}
+				slots := []Backend{test.slow}
 				if test.other.ID != "" {
-					places = append(places, test.other)
+					slots = append(slots, test.other)
 				}
-				r.Stage(places...)
+				r.Stage(slots...)
 				began := time.Now()
 				r.Send(Request{Method: "GET", Tag: test.tag}).Expect(t, test.status, test.want)
 				if took := time.Since(began); took != test.took {

@@ -52,7 +52,7 @@ func TestMaxRequests(t *testing.T) {
 	close(open)
 	(<-got).Expect(t, 200, "first")
 	r.Settled()
-	r.Send(Request{Method: "GET"}).Expect(t, 200, "first") // its place is free again
+	r.Send(Request{Method: "GET"}).Expect(t, 200, "first") // its slot is free again
 	// The twin: without a limit nobody is turned away.
 	r.Configure(UsersConfig(federation.Strict))
 	if b := endpoint(r, "a").Limits(); b != nil && b.MaxRequests() < 1_000_000 {
@@ -60,7 +60,7 @@ func TestMaxRequests(t *testing.T) {
 	}
 }
 
-// Many requests at once and few places: never more in flight than the limit,
+// Many requests at once and few slots: never more in flight than the limit,
 // and none is turned away while another endpoint has room.
 func TestMaxRequestsHoldsUnderLoad(t *testing.T) {
 	var inFlight, most atomic.Int64

@@ -19,7 +19,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 // write puts an explanation down for people to review.
 func write(e *gateway.Explanation, out *strings.Builder) {

@@ -30,12 +30,12 @@ func hashing(keys ...policy.HashKey) gateway.Config {
 func TestHashKeys(t *testing.T) {
 	r := NewRig(t, nil)
 	r.Configure(hashing(policy.HashKey{Header: "X-User"}, policy.HashKey{Cookie: "session"}, policy.HashKey{Query: "user"}))
-	var places []Backend
+	var slots []Backend
 	for n := range 8 {
 		name := fmt.Sprintf("e%d", n)
-		places = append(places, Backend{name, []string{"az1", "az2"}[n%2], "v1", Answering(name)})
+		slots = append(slots, Backend{name, []string{"az1", "az2"}[n%2], "v1", Answering(name)})
 	}
-	r.Stage(places...)
+	r.Stage(slots...)
 	owner := func(path string, fields ...string) string {
 		t.Helper()
 		first := r.Ask("GET", path, fields...).Text
@@ -221,17 +221,17 @@ func TestSessionsLeaveALostZone(t *testing.T) {
 func TestClosedConnectionMovesNoSession(t *testing.T) {
 	r := NewRig(t, nil)
 	r.Configure(hashing(policy.HashKey{Header: "X-User"}))
-	var places []Backend
+	var slots []Backend
 	for n := range 4 {
 		name := fmt.Sprint("e", n)
-		places = append(places, Backend{name, []string{"az1", "az2"}[n%2], "v1", func(o *Origin, nc net.Conn, head string) bool {
+		slots = append(slots, Backend{name, []string{"az1", "az2"}[n%2], "v1", func(o *Origin, nc net.Conn, head string) bool {
 			if o.Heads.Load()%3 == 2 { // the second request on a connection, then the same again
 				return Reset(o, nc, head)
 			}
 			return Answering(name)(o, nc, head)
 		}})
 	}
-	origins := r.Stage(places...)
+	origins := r.Stage(slots...)
 	for user := range 12 {
 		key := fmt.Sprint("X-User: ", user)
 		want := r.Ask("GET", "/", key).Text
@@ -257,11 +257,11 @@ func TestBusySessionStays(t *testing.T) {
 		config := hashing(policy.HashKey{Cookie: "session"})
 		config.Policies["users"] = policy.Service{Balance: policy.ConsistentHash, Hash: config.Policies["users"].Hash, HashBalanceFactor: int(100 * bound)}
 		r.Configure(config)
-		var places []Backend
+		var slots []Backend
 		for _, zone := range []string{"az1", "az2"} {
-			places = append(places, Backend{"in-" + zone, zone, "v1", Answering("in-" + zone)})
+			slots = append(slots, Backend{"in-" + zone, zone, "v1", Answering("in-" + zone)})
 		}
-		r.Stage(places...)
+		r.Stage(slots...)
 		for session := range 10 {
 			cookie := fmt.Sprint("Cookie: session=", session)
 			want := r.Ask("GET", "/", cookie).Text
@@ -330,13 +330,13 @@ func TestRingsEndWithTheirPlan(t *testing.T) {
 func TestSessionsStayInPanic(t *testing.T) {
 	r := NewRig(t, func(o *Options) { o.PanicThreshold = 50 })
 	r.Configure(hashing(policy.HashKey{Header: "X-User"}))
-	var places []Backend
+	var slots []Backend
 	var ids []string
 	for n := range 6 {
 		ids = append(ids, fmt.Sprint("e", n))
-		places = append(places, Backend{ids[n], fmt.Sprint("az", 1+n%2), "v1", Answering(ids[n])})
+		slots = append(slots, Backend{ids[n], fmt.Sprint("az", 1+n%2), "v1", Answering(ids[n])})
 	}
-	r.Stage(places...)
+	r.Stage(slots...)
 	at := func(user int) string { return r.Ask("GET", "/", fmt.Sprint("X-User: ", user)).Text }
 	var before [20]string
 	for user := range before {

@@ -128,11 +128,11 @@ func TestZoneWithoutItsDependency(t *testing.T) {
 		for _, method := range []string{"GET", "POST"} {
 			r := NewRig(t, nil)
 			r.Configure(UsersConfig(federation.Strict))
-			var places []Backend
+			var slots []Backend
 			for n := range 3 {
-				places = append(places, Backend{fmt.Sprint("here-", n), "az1", "v1", script}, Backend{fmt.Sprint("there-", n), "az2", "v1", Answering("ok")})
+				slots = append(slots, Backend{fmt.Sprint("here-", n), "az1", "v1", script}, Backend{fmt.Sprint("there-", n), "az2", "v1", Answering("ok")})
 			}
-			r.Stage(places...)
+			r.Stage(slots...)
 			r.Forwarder.Options().Monitor.Update(r.Catalog.Snapshot(), nil, true)
 			lost := func(requests int) (n int) {
 				for range requests {

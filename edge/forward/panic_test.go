@@ -18,7 +18,7 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// A mistake in what a request is decided by costs that request, and no place.
+// A mistake in what a request is decided by costs that request, and no slot.
 func TestPanicCostsOneRequest(t *testing.T) {
 	var armed atomic.Bool
 	panics := make(chan *guard.Panic, 10)
@@ -67,7 +67,7 @@ func TestPanicCostsOneRequest(t *testing.T) {
 		r.Ask("GET", "/").Expect(t, 200, "ok")
 	}
 	r.Settled()
-	Eventually(t, "no place is taken", func() bool { return service.Slots().Int64.Load() == 0 })
+	Eventually(t, "no slot is taken", func() bool { return service.Slots().Int64.Load() == 0 })
 	named := 0
 	for range 3 {
 		p := <-panics

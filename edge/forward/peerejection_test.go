@@ -51,7 +51,7 @@ func TestPeerEjection(t *testing.T) {
 			t.Error("a lets in whatever comes, or b does not")
 		}
 		expect("trial", a)
-		expect("the trial is under way", b)
+		expect("the trial is in flight", b)
 		a.failed(time.Now())
 		time.Sleep(peerEjection)
 		expect("the second pause is longer", b)

@@ -117,9 +117,9 @@ func TestLastAttempt(t *testing.T) {
 	}
 }
 
-// TestOneLimitOfUnwrittenAttempts: what another edge has tried in vain counts as
+// TestOneLimitOfUnsentAttempts: what another edge has tried in vain counts as
 // if it had been tried from here, and so do edges that cannot be reached.
-func TestOneLimitOfUnwrittenAttempts(t *testing.T) {
+func TestOneLimitOfUnsentAttempts(t *testing.T) {
 	const spent, none = "not-processed;reason=not-reached;tried=3", "not-processed;reason=no-endpoint"
 	for name, c := range map[string]struct {
 		edges  []*fakeEdge

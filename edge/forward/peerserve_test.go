@@ -132,7 +132,7 @@ func TestHopsThatAreNotProcessed(t *testing.T) {
 	if here.Heads.Load() != 0 || there.Heads.Load() != 0 {
 		t.Errorf("endpoints were asked %d and %d times", here.Heads.Load(), there.Heads.Load())
 	}
-	// The twin, and that no place was kept.
+	// The twin, and that no slot was kept.
 	if got := sendHop(r, "POST", from(r, "")); got != (hopped{200, "served;instance=stable", "here"}) {
 		t.Errorf("the baseline: %+v", got)
 	}
@@ -212,9 +212,9 @@ func TestHopsEndHere(t *testing.T) {
 	r.Settled()
 }
 
-// TestHopsAreTriedAgainOnlyUnwritten: what reached an endpoint is the sender's to
+// TestHopsAreTriedAgainOnlyUnsent: what reached an endpoint is the sender's to
 // decide on, also when this edge would try again.
-func TestHopsAreTriedAgainOnlyUnwritten(t *testing.T) {
+func TestHopsAreTriedAgainOnlyUnsent(t *testing.T) {
 	r := NewRig(t, func(o *Options) { Patient(t)(o); receiving(o) })
 	r.Configure(UsersConfig(federation.Strict))
 	breaks := NewOrigin(t, func(*Origin, net.Conn, string) bool { return false })

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestLoadNeverCountsWhoDoesNotGetIn: else the last place could come free and be missed by
+// TestLoadNeverCountsWhoDoesNotGetIn: else the last slot could come free and be missed by
 // the one who is told of it.
 func TestLoadNeverCountsWhoDoesNotGetIn(t *testing.T) {
 	var l load
@@ -19,7 +19,7 @@ func TestLoadNeverCountsWhoDoesNotGetIn(t *testing.T) {
 				}
 				for range 3 {
 					if n := l.Load(); n != 1 {
-						t.Errorf("%d in one place", n)
+						t.Errorf("%d in one slot", n)
 						return
 					}
 				}
@@ -59,10 +59,10 @@ func TestEnterIsExact(t *testing.T) {
 		entered.Add(1)
 	}
 	if entered.Load() != 5 {
-		t.Errorf("%d places, want 5", entered.Load())
+		t.Errorf("%d slots, want 5", entered.Load())
 	}
 	e.release(permit{})
 	if !enters() || enters() {
-		t.Error("a place that is free again is to be had once")
+		t.Error("a slot that is free again is to be had once")
 	}
 }

@@ -50,15 +50,15 @@ func TestServiceLimit(t *testing.T) {
 	}
 	free := func() {
 		t.Helper()
-		Eventually(t, "no place is taken", func() bool {
+		Eventually(t, "no slot is taken", func() bool {
 			return r.Forwarder.Service("users").Slots().Int64.Load() == 0
 		})
 	}
-	for range 5 { // their places are free again, and none is lost
+	for range 5 { // their slots are free again, and none is lost
 		free()
 		r.Send(Request{Method: "GET"}).Expect(t, 200, "slow")
 	}
-	// A request that found no endpoint holds no place.
+	// A request that found no endpoint holds no slot.
 	free()
 	r.Register()
 	for range 5 {
@@ -129,7 +129,7 @@ func TestQueueTimeout(t *testing.T) {
 }
 
 // A client that goes while it waits leaves the queue, and an endpoint that comes
-// is a place.
+// is a slot.
 func TestQueueEnds(t *testing.T) {
 	r := NewRig(t, Patient(t))
 	r.Configure(limited(policy.Service{MaxRequestsPerEndpoint: 1, Queue: admission.Options{Size: 5, Wait: time.Minute}}))
@@ -194,7 +194,7 @@ func TestQueueIsFair(t *testing.T) {
 }
 
 // A request that the service has room for and no endpoint waits without asking
-// again and again, and holds no place of the service meanwhile.
+// again and again, and holds no slot of the service meanwhile.
 func TestQueueBehindBothLimits(t *testing.T) {
 	r := NewRig(t, Patient(t))
 	r.Configure(limited(policy.Service{MaxRequestsPerEndpoint: 1, MaxRequestsPerService: 5, Queue: admission.Options{Size: 2, Wait: time.Minute}}))
@@ -355,7 +355,7 @@ func TestQueueIsRemoved(t *testing.T) {
 	}
 }
 
-// A request that another edge sent here waits for a place only if no other zone has one.
+// A request that another edge sent here waits for a slot only if no other zone has one.
 func TestHopsWait(t *testing.T) {
 	r := NewRig(t, func(o *Options) { Patient(t)(o); receiving(o) })
 	r.Configure(limited(policy.Service{MaxRequestsPerEndpoint: 1, Queue: admission.Options{Size: 2, Wait: time.Minute}}))
@@ -399,8 +399,8 @@ func TestBusyCanaryBehindAnEdge(t *testing.T) {
 	}
 }
 
-// Many tagged requests at once and few places: none gets another version, whoever was
-// quicker at the last place.
+// Many tagged requests at once and few slots: none gets another version, whoever was
+// quicker at the last slot.
 func TestBusyCanaryUnderLoad(t *testing.T) {
 	g, prepare, _ := Pipeline(t, func(c *gateway.Config, o *Options) {
 		o.NewTransport = func(*federation.Instance) (forward.Upstream, error) { return upstreamFunc(runtime.Gosched), nil }
@@ -424,7 +424,7 @@ func TestBusyCanaryUnderLoad(t *testing.T) {
 }
 
 // TestWaitersBlockNobody: a request that waits for one endpoint, since another has failed it,
-// or since another edge has sent it, leaves that other endpoint, or those places, to others.
+// or since another edge has sent it, leaves that other endpoint, or those slots, to others.
 func TestWaitersBlockNobody(t *testing.T) {
 	long := admission.Options{Size: 100, Wait: time.Minute}
 	waiting := func(r *Rig, k forward.Kind) {

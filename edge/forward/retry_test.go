@@ -25,7 +25,7 @@ func TestTryingAgain(t *testing.T) {
 	canaryGet := Request{Method: "GET", Tag: "v2-beta"}
 	for _, test := range []struct {
 		name     string
-		places   []Backend
+		backends []Backend
 		request  Request
 		fallback federation.Fallback
 		retries  int
@@ -37,85 +37,85 @@ func TestTryingAgain(t *testing.T) {
 	}{
 		// An attempt that wrote no byte may be repeated for any method, outside
 		// count and budget ...
-		{name: "unwritten, POST", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", ok}}, request: post,
+		{name: "unsent, POST", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", ok}}, request: post,
 			noBudget: true, status: 200, body: "ok", instance: "b", asked: map[string]int{"b": 1}},
-		{name: "unwritten, GET", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "unsent, GET", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", ok}}, request: get,
 			noBudget: true, status: 200, body: "ok", instance: "b", asked: map[string]int{"b": 1}},
-		{name: "unwritten, streamed PATCH", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", ok}},
+		{name: "unsent, streamed PATCH", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", ok}},
 			request: Request{Method: "PATCH", Body: "hello", Stream: true}, noBudget: true, status: 200, body: "ok", instance: "b", asked: map[string]int{"b": 1}},
 		// ... but not one that wrote.
-		{name: "written, POST", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: post,
+		{name: "written, POST", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: post,
 			retries: 5, status: 502, body: "upstream-failed", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
 
 		// On at most 3 endpoints.
-		{name: "third endpoint", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", nil}, {"c", "az2", "v1", ok}}, request: post,
+		{name: "third endpoint", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", nil}, {"c", "az2", "v1", ok}}, request: post,
 			noBudget: true, status: 200, body: "ok", instance: "c", asked: map[string]int{"c": 1}},
-		{name: "no fourth endpoint", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", nil}, {"c", "az4", "v1", nil}, {"d", "az3", "v1", ok}},
+		{name: "no fourth endpoint", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az2", "v1", nil}, {"c", "az4", "v1", nil}, {"d", "az3", "v1", ok}},
 			request: get, retries: 5, status: 502, body: "connect-failed", instance: "c", asked: map[string]int{"d": 0}},
 
 		// The second in the same zone, which has refused and is there, the third in another.
-		{name: "same zone", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v1", ok}, {"c", "az2", "v1", ok}}, request: post,
+		{name: "same zone", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v1", ok}, {"c", "az2", "v1", ok}}, request: post,
 			noBudget: true, status: 200, body: "ok", instance: "b", asked: map[string]int{"b": 1, "c": 0}},
-		{name: "another zone", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v1", nil}, {"c", "az1", "v1", nil}, {"d", "az2", "v1", ok}}, request: post,
+		{name: "another zone", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v1", nil}, {"c", "az1", "v1", nil}, {"d", "az2", "v1", ok}}, request: post,
 			noBudget: true, status: 200, body: "ok", instance: "d", asked: map[string]int{"d": 1}},
-		{name: "no other zone", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v1", ok}}, request: post,
+		{name: "no other zone", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v1", ok}}, request: post,
 			noBudget: true, status: 200, body: "ok", instance: "b", asked: map[string]int{"b": 1}},
 
 		// Other retries: only replayable requests.
-		{name: "written, GET", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "written, GET", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: get,
 			retries: 1, status: 200, body: "ok", instance: "b", asked: map[string]int{"a": 1, "b": 1}},
-		{name: "written, PUT at hand", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "PUT", Body: "hello"},
+		{name: "written, PUT at hand", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "PUT", Body: "hello"},
 			retries: 1, status: 200, body: "ok", instance: "b", asked: map[string]int{"a": 1, "b": 1}},
-		{name: "written, DELETE", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "DELETE"},
+		{name: "written, DELETE", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "DELETE"},
 			retries: 1, status: 200, body: "ok", instance: "b", asked: map[string]int{"a": 1, "b": 1}},
-		{name: "written, PUT streamed", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "PUT", Body: "hello", Stream: true},
+		{name: "written, PUT streamed", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "PUT", Body: "hello", Stream: true},
 			retries: 1, status: 200, body: "ok", instance: "b", asked: map[string]int{"a": 1, "b": 1}}, // no part of the body was
-		{name: "written, PATCH", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "PATCH", Body: "hello"},
+		{name: "written, PATCH", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: Request{Method: "PATCH", Body: "hello"},
 			retries: 1, status: 502, body: "upstream-failed", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
 
 		// As many as the route says ...
-		{name: "none", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "none", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: get,
 			retries: 0, status: 502, body: "upstream-failed", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
-		{name: "one of two", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", Reset}, {"c", "az2", "v1", ok}}, request: get,
+		{name: "one of two", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", Reset}, {"c", "az2", "v1", ok}}, request: get,
 			retries: 1, status: 502, body: "upstream-failed", instance: "b", asked: map[string]int{"a": 1, "b": 1, "c": 0}},
-		{name: "two", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", Reset}, {"c", "az2", "v1", ok}}, request: get,
+		{name: "two", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", Reset}, {"c", "az2", "v1", ok}}, request: get,
 			retries: 2, status: 200, body: "ok", instance: "c", asked: map[string]int{"a": 1, "b": 1, "c": 1}},
 		// ... under the budget.
-		{name: "no budget", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "no budget", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", ok}}, request: get,
 			retries: 1, noBudget: true, status: 502, body: "upstream-failed", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
 
 		// A count is not lost to attempts that wrote nothing.
-		{name: "both kinds", places: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", nil}, {"c", "az2", "v1", ok}}, request: get,
+		{name: "both kinds", backends: []Backend{{"a", "az1", "v1", Reset}, {"b", "az2", "v1", nil}, {"c", "az2", "v1", ok}}, request: get,
 			retries: 1, status: 200, body: "ok", instance: "c", asked: map[string]int{"a": 1, "c": 1}},
 
 		// Gateway errors that an endpoint answers.
-		{name: "503, GET", places: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "503, GET", backends: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", ok}}, request: get,
 			retries: 1, status: 200, body: "ok", instance: "b", asked: map[string]int{"a": 1, "b": 1}},
-		{name: "503, POST", places: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", ok}}, request: post,
+		{name: "503, POST", backends: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", ok}}, request: post,
 			retries: 1, status: 503, body: "busy", instance: "a", asked: map[string]int{"b": 0}},
-		{name: "500, GET", places: []Backend{{"a", "az1", "v1", RespondWith("HTTP/1.1 500 Oops\r\nContent-Length: 4\r\n\r\noops")}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "500, GET", backends: []Backend{{"a", "az1", "v1", RespondWith("HTTP/1.1 500 Oops\r\nContent-Length: 4\r\n\r\noops")}, {"b", "az2", "v1", ok}}, request: get,
 			retries: 1, status: 500, body: "oops", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
-		{name: "503 everywhere", places: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", RespondWith(Unavailable)}}, request: get,
+		{name: "503 everywhere", backends: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", RespondWith(Unavailable)}}, request: get,
 			retries: 3, status: 503, body: "busy", instance: "b", asked: map[string]int{"a": 1, "b": 1}},
-		{name: "503, no budget", places: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", ok}}, request: get,
+		{name: "503, no budget", backends: []Backend{{"a", "az1", "v1", RespondWith(Unavailable)}, {"b", "az2", "v1", ok}}, request: get,
 			retries: 1, noBudget: true, status: 503, body: "busy", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
 
 		// Never once a response head was passed on.
-		{name: "broken body", places: []Backend{{"a", "az1", "v1", func(_ *Origin, nc net.Conn, _ string) bool {
+		{name: "broken body", backends: []Backend{{"a", "az1", "v1", func(_ *Origin, nc net.Conn, _ string) bool {
 			_, _ = io.WriteString(nc, head)
 			return false
 		}}, {"b", "az2", "v1", ok}}, request: get, retries: 5, status: 200, body: "", instance: "a", asked: map[string]int{"a": 1, "b": 0}},
 
 		// Retries stay within the lane's rules.
-		{name: "strict, refused", places: []Backend{{"a", "az1", "v2", nil}, {"b", "az1", "v1", ok}}, request: canaryGet, fallback: federation.Strict,
+		{name: "strict, refused", backends: []Backend{{"a", "az1", "v2", nil}, {"b", "az1", "v1", ok}}, request: canaryGet, fallback: federation.Strict,
 			retries: 5, status: 502, body: "connect-failed", instance: "a", asked: map[string]int{"b": 0}},
-		{name: "permissive, refused", places: []Backend{{"a", "az1", "v2", nil}, {"b", "az1", "v1", ok}}, request: canaryGet, fallback: federation.Permissive,
+		{name: "permissive, refused", backends: []Backend{{"a", "az1", "v2", nil}, {"b", "az1", "v1", ok}}, request: canaryGet, fallback: federation.Permissive,
 			retries: 1, status: 200, body: "ok", instance: "b", asked: map[string]int{"b": 1}},
-		{name: "permissive, canaries elsewhere first", places: []Backend{{"a", "az1", "v2", nil}, {"b", "az1", "v1", ok}, {"c", "az2", "v2", ok}}, request: canaryGet, fallback: federation.Permissive,
+		{name: "permissive, canaries elsewhere first", backends: []Backend{{"a", "az1", "v2", nil}, {"b", "az1", "v1", ok}, {"c", "az2", "v2", ok}}, request: canaryGet, fallback: federation.Permissive,
 			retries: 1, status: 200, body: "ok", instance: "c", asked: map[string]int{"b": 0, "c": 1}},
-		{name: "permissive, canary answers 503", places: []Backend{{"a", "az1", "v2", RespondWith(Unavailable)}, {"b", "az1", "v1", ok}}, request: canaryGet, fallback: federation.Permissive,
+		{name: "permissive, canary answers 503", backends: []Backend{{"a", "az1", "v2", RespondWith(Unavailable)}, {"b", "az1", "v1", ok}}, request: canaryGet, fallback: federation.Permissive,
 			retries: 5, status: 503, body: "busy", instance: "a", asked: map[string]int{"b": 0}},
-		{name: "untagged never meets a canary", places: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v2", ok}}, request: get, fallback: federation.Permissive,
+		{name: "untagged never meets a canary", backends: []Backend{{"a", "az1", "v1", nil}, {"b", "az1", "v2", ok}}, request: get, fallback: federation.Permissive,
 			retries: 5, status: 502, body: "connect-failed", instance: "a", asked: map[string]int{"b": 0}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestTryingAgain(t *testing.T) {
 			config := UsersConfig(test.fallback)
 			config.Routes[0].Retries = test.retries
 			r.Configure(config)
-			origins := r.Stage(test.places...)
+			origins := r.Stage(test.backends...)
 			if test.noBudget {
 				for r.Forwarder.Service("users").Budget().Take() {
 				}
@@ -351,15 +351,15 @@ func TestDeadCanaries(t *testing.T) {
 		} {
 			r := NewRig(t, Patient(t))
 			r.Configure(UsersConfig(c.fallback))
-			places := []Backend{{"stable", "az1", "v1", Answering("stable")}}
+			backends := []Backend{{"stable", "az1", "v1", Answering("stable")}}
 			for n := range c.dead + c.well {
 				script := dead
 				if n >= c.dead {
 					script = Answering("canary")
 				}
-				places = append(places, Backend{fmt.Sprint("canary-", n), "az1", "v2", script})
+				backends = append(backends, Backend{fmt.Sprint("canary-", n), "az1", "v2", script})
 			}
-			r.Stage(places...)
+			r.Stage(backends...)
 			if a := r.Ask("GET", "/", Tagged); a.StatusCode != c.status || !strings.Contains(a.Text, c.text) {
 				t.Errorf("%s, %s, %d dead: %d %q", name, c.fallback, c.dead, a.StatusCode, a.Text)
 			}

@@ -70,7 +70,7 @@ func TestUpgradesAreReleased(t *testing.T) {
 
 // Tunnels and streams go on at an endpoint that drains or is gone for as long as
 // the drain timeout, and are ended then.
-func TestLastingIsDrained(t *testing.T) {
+func TestStreamsAreDrained(t *testing.T) {
 	for name, leave := range map[string]func(r *Rig, leaves, stays *federation.Instance){
 		"draining": func(r *Rig, leaves, _ *federation.Instance) { leaves.Draining = true; r.Put(leaves); r.Follow() },
 		"gone":     func(r *Rig, _, stays *federation.Instance) { r.Register(stays) },
@@ -158,7 +158,7 @@ func TestRetiredRoutesAreDrained(t *testing.T) {
 }
 
 // What drained and went without ever being asked leaves nothing behind.
-func TestLeavingIsForgotten(t *testing.T) {
+func TestDrainingIsForgotten(t *testing.T) {
 	r := NewRig(t, Patient(t))
 	r.Configure(UsersConfig(federation.Strict))
 	i := Instance("a", "az1", "v1", "10.0.0.1:80")

@@ -44,7 +44,7 @@ func TestSmallBodyComesFirst(t *testing.T) {
 			}
 		}
 		r.Send(Request{Method: "GET"}).Expect(t, 200, "ok")
-		synctest.Wait() // its place is free again
+		synctest.Wait() // its slot is free again
 		slow.Send("world")
 		slow.Receive("POST").Expect(t, 200, "ok")
 		// A client that does not send the rest is told so. No endpoint hears of it.
@@ -57,15 +57,15 @@ func TestSmallBodyComesFirst(t *testing.T) {
 	})
 }
 
-// Clients that send slowly leave places to others, also if the bodies are long.
+// Clients that send slowly leave slots to others, also if the bodies are long.
 func TestUploadsLeaveRoom(t *testing.T) {
-	const places = 4
-	for name, policy := range map[string]policy.Service{"endpoint": {MaxRequestsPerEndpoint: places}, "service": {MaxRequestsPerService: places}} {
-		t.Run(name, func(t *testing.T) { uploadsLeaveRoom(t, policy, places) })
+	const slots = 4
+	for name, policy := range map[string]policy.Service{"endpoint": {MaxRequestsPerEndpoint: slots}, "service": {MaxRequestsPerService: slots}} {
+		t.Run(name, func(t *testing.T) { uploadsLeaveRoom(t, policy, slots) })
 	}
 }
 
-func uploadsLeaveRoom(t *testing.T, policy policy.Service, places int) {
+func uploadsLeaveRoom(t *testing.T, policy policy.Service, slots int) {
 	r := NewRig(t, Patient(t))
 	policy.Queue = admission.Options{Size: 10, Wait: time.Minute}
 	r.Configure(limited(policy))
@@ -77,11 +77,11 @@ func uploadsLeaveRoom(t *testing.T, policy policy.Service, places int) {
 	})
 	queue := r.Forwarder.Service("users").Queue("baseline", forward.KindUpload)
 	var uploads []*Client
-	for n := range places {
+	for n := range slots {
 		c := r.Dial()
 		c.Send(post + "Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
 		Eventually(t, "it is where it belongs", func() bool {
-			return endpoint(r, "a").Slots().Load() == int64(min(n+1, places/2)) && queue.Waiting() == int64(max(0, n+1-places/2))
+			return endpoint(r, "a").Slots().Load() == int64(min(n+1, slots/2)) && queue.Waiting() == int64(max(0, n+1-slots/2))
 		})
 		uploads = append(uploads, c)
 	}
@@ -94,10 +94,10 @@ func uploadsLeaveRoom(t *testing.T, policy policy.Service, places int) {
 		c.Receive("POST").Expect(t, 200, "ok")
 	}
 	r.Settled()
-	if n := endpoint(r, "a").Slots().Int64.Load(); n != 0 || served.Load() != int64(places)+5 {
+	if n := endpoint(r, "a").Slots().Int64.Load(); n != 0 || served.Load() != int64(slots)+5 {
 		t.Errorf("%x in flight after %d requests", n, served.Load())
 	}
-	Eventually(t, "no place within the service's limit is taken", func() bool {
+	Eventually(t, "no slot within the service's limit is taken", func() bool {
 		return r.Forwarder.Service("users").Slots().Int64.Load() == 0
 	})
 }

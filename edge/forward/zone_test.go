@@ -148,7 +148,7 @@ func TestZoneLost(t *testing.T) {
 	})
 
 	// Whoever demotes a zone looks for waiting requests before plans are made
-	// anew: a request that begins in between must not wait there unseen.
+	// again: a request that begins in between must not wait there unseen.
 	t.Run("what begins meanwhile goes elsewhere", func(t *testing.T) {
 		r, origins := zoneStage(t)
 		r.Forwarder.DemoteWithoutPlans("az2")

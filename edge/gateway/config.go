@@ -36,7 +36,7 @@ type routing struct {
 }
 
 // compiledRoute is what requests need of a route. Among thousands of routes it is rarely in
-// a CPU cache, so what every request reads fits the first two cache lines.
+// a CPU cache, so what every request reads comes first.
 type compiledRoute struct {
 	series  seriesSet
 	filters *filter.Chain

@@ -138,7 +138,7 @@ func TestRateLimit(t *testing.T) {
 		t.Errorf("Retry-After %q", a.Header.Get("Retry-After"))
 	}
 	// The twins: another route has no limit, and an unchanged limit goes on
-	// over a new configuration, while a changed one begins anew.
+	// over a new configuration, while a changed one begins again.
 	if a := r.Ask("GET", "/free"); a.StatusCode != http.StatusOK || a.Header.Get("X-RateLimit-Remaining") != "" {
 		t.Errorf("%d, remaining %q", a.StatusCode, a.Header.Get("X-RateLimit-Remaining"))
 	}

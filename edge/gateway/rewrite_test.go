@@ -159,7 +159,7 @@ func TestRequestHeaders(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
-	// An empty value is none, and the client's does not stay in its place.
+	// An empty value is none, and the client's does not stay in its slot.
 	if strings.Contains(head, "X-Release:") || strings.Contains(head, "root") {
 		t.Errorf("%q", head)
 	}

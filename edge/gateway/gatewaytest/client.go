@@ -20,6 +20,7 @@ type Client struct {
 	Reader *bufio.Reader
 }
 
+// Dial opens a connection.
 func (r *Rig) Dial() *Client {
 	r.T.Helper()
 	nc, err := r.Network.Dial(context.Background(), "tcp", r.Address)
@@ -31,6 +32,7 @@ func (r *Rig) Dial() *Client {
 	return &Client{Conn: nc, T: r.T, Reader: bufio.NewReader(nc)}
 }
 
+// Send writes raw text.
 func (c *Client) Send(text string) {
 	c.T.Helper()
 	if _, err := io.WriteString(c, text); err != nil {
@@ -44,6 +46,7 @@ type Response struct {
 	Text string
 }
 
+// Receive reads one response.
 func (c *Client) Receive(method string) Response {
 	c.T.Helper()
 	response, err := http.ReadResponse(c.Reader, &http.Request{Method: method})
@@ -58,7 +61,7 @@ func (c *Client) Receive(method string) Response {
 	return Response{response, string(body)}
 }
 
-// Ask sends one request on a connection of its own. fields are header lines.
+// Ask sends one request and returns the response. fields are header lines.
 func (r *Rig) Ask(method, path string, fields ...string) Response {
 	r.T.Helper()
 	c := r.Dial()
@@ -66,6 +69,7 @@ func (r *Rig) Ask(method, path string, fields ...string) Response {
 	return c.Ask(method, path, fields...)
 }
 
+// Ask sends one request and returns the response. fields are header lines.
 func (c *Client) Ask(method, path string, fields ...string) Response {
 	c.T.Helper()
 	lines := ""
@@ -94,6 +98,7 @@ func Eventually(t testing.TB, what string, holds func() bool) {
 	}
 }
 
+// Header lines that many tests send.
 const (
 	Tagged  = "x-release-tag: v2-beta"
 	Explain = "x-gray-explain: 1"
@@ -105,6 +110,7 @@ type Request struct {
 	Stream            bool // the body, of unknown length, never comes
 }
 
+// Send sends a request on a new connection.
 func (r *Rig) Send(q Request) Response {
 	r.T.Helper()
 	c := r.Dial()
@@ -123,7 +129,7 @@ func (r *Rig) Send(q Request) Response {
 	return c.Receive(q.Method)
 }
 
-// Problem reads an answer of the edge's own.
+// Problem checks a problem document and returns its reason.
 func (a Response) Problem(t testing.TB) (reason string) {
 	t.Helper()
 	var doc struct {

@@ -8,13 +8,14 @@ import (
 	"testing"
 )
 
-// Network are a network within the process, for tests by a simulated clock: that
-// stands still while a goroutine waits for a socket. nil is the real network.
+// Network is an in-process network for testing/synctest, whose clock stops while a goroutine
+// waits for a socket. nil is the real network.
 type Network struct {
 	mu        sync.Mutex
 	listeners map[string]*wireListener // mu; by address
 }
 
+// Listen returns a listener on a free port.
 func (w *Network) Listen(t testing.TB) net.Listener {
 	t.Helper()
 	if w == nil {
@@ -34,6 +35,7 @@ func (w *Network) Listen(t testing.TB) net.Listener {
 	return l
 }
 
+// Dial opens a connection.
 func (w *Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if w == nil {
 		return new(net.Dialer).DialContext(ctx, network, address)

@@ -15,8 +15,7 @@ import (
 	"github.com/grayfed/grayfed/edge/socket"
 )
 
-// Origin is a raw endpoint: it keeps what it really received and does what its
-// script says with each request head.
+// Origin is an endpoint that records each request header and passes it to a script.
 type Origin struct {
 	t        testing.TB
 	Address  string
@@ -36,6 +35,7 @@ func NewOrigin(t testing.TB, script func(o *Origin, nc net.Conn, head string) bo
 	return NewOriginOn(t, nil, script)
 }
 
+// NewOriginOn is NewOrigin on a network.
 func NewOriginOn(t testing.TB, network *Network, script func(o *Origin, nc net.Conn, head string) bool) *Origin {
 	t.Helper()
 	listener := network.Listen(t)
@@ -84,6 +84,7 @@ func (o *Origin) Kill() {
 	})
 }
 
+// ReadHead returns the next request header, or "" at the end.
 func ReadHead(in *bufio.Reader) string {
 	var head strings.Builder
 	for {
@@ -98,7 +99,7 @@ func ReadHead(in *bufio.Reader) string {
 	}
 }
 
-// Last is the head received last.
+// Last returns the last request header.
 func (o *Origin) Last() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -121,7 +122,7 @@ func RespondWith(response string) func(*Origin, net.Conn, string) bool {
 	}
 }
 
-// RefusingAddress is one where nothing listens.
+// RefusingAddress returns an address where nothing listens.
 func RefusingAddress(t testing.TB) string {
 	t.Helper()
 	ports, err := freeport.Take(1)
@@ -143,4 +144,5 @@ func Hang(_ *Origin, nc net.Conn, _ string) bool {
 	return false
 }
 
+// Unavailable is a response with status 503.
 const Unavailable = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 4\r\n\r\nbusy"

@@ -12,13 +12,13 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// FixedUpstream answers from memory: it is no stand-in for a protocol, it only
-// leaves nothing to be measured but the pipeline.
+// FixedUpstream is a fake that answers from memory, so that only the pipeline is measured.
 type FixedUpstream struct {
 	body exchange.BytesBody
 	data []byte
 }
 
+// RoundTrip implements [exchange.Transport].
 func (u *FixedUpstream) RoundTrip(x *exchange.Exchange) error {
 	x.Response.Status = 200
 	x.Response.Header.Append(exchange.Field{Name: "Content-Type", Value: "text/plain", ID: exchange.FieldContentType})
@@ -27,8 +27,10 @@ func (u *FixedUpstream) RoundTrip(x *exchange.Exchange) error {
 	return nil
 }
 
+// Close implements [io.Closer].
 func (u *FixedUpstream) Close() error { return nil }
 
+// NewExchange returns an exchange from an untrusted client.
 func NewExchange() *exchange.Exchange {
 	return &exchange.Exchange{Conn: &exchange.Conn{Remote: netip.MustParseAddrPort("192.0.2.7:1234")}}
 }
@@ -39,7 +41,8 @@ type Edge struct {
 	Forwarder *forward.Forwarder
 }
 
-// Pipeline is a gateway before fixedUpstream, and a request that is used again.
+// Pipeline returns a gateway in front of FixedUpstream, a function that prepares a request, and
+// an exchange.
 func Pipeline(t testing.TB, change func(*gateway.Config, *Options)) (*Edge, func(x *exchange.Exchange), *exchange.Exchange) {
 	t.Helper()
 	config := UsersConfig(federation.Permissive)

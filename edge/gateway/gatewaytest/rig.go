@@ -28,9 +28,8 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Rig is one edge's way of a request: a real listener and codec, the gateway,
-// real transports, a real catalog. The health monitor does not run: trackers
-// eject by themselves, and nothing comes back behind a test's back.
+// Rig is one edge's request path with a real listener, codecs and catalog. The health monitor
+// does not run, so an ejected endpoint never returns unexpectedly.
 type Rig struct {
 	T                testing.TB
 	Gateway          *gateway.Gateway
@@ -88,11 +87,13 @@ func (l *LogBuffer) String() string {
 	return string(l.lines)
 }
 
+// NewMonitor returns a health monitor with default settings.
 func NewMonitor(t testing.TB) *health.Monitor {
 	t.Helper()
 	return MonitorWith(t, health.OutlierDetection{})
 }
 
+// MonitorWith returns a health monitor with this outlier detection.
 func MonitorWith(t testing.TB, ejection health.OutlierDetection) *health.Monitor {
 	t.Helper()
 	monitor, err := health.NewMonitor(health.Options{Self: "edge-1", Zone: "az1", Incarnation: 1, OutlierDetection: ejection})
@@ -102,6 +103,7 @@ func MonitorWith(t testing.TB, ejection health.OutlierDetection) *health.Monitor
 	return monitor
 }
 
+// NewRequests returns request metrics that are not registered.
 func NewRequests(t testing.TB) *observe.Requests {
 	t.Helper()
 	names := make([]string, 0, route.RungCount)
@@ -115,12 +117,13 @@ func NewRequests(t testing.TB) *observe.Requests {
 	return requests
 }
 
-// NewRig is an edge in az1 of region east.
+// NewRig starts an edge in zone az1 of region east.
 func NewRig(t testing.TB, change func(*Options)) *Rig {
 	t.Helper()
 	return NewRigOn(t, nil, change)
 }
 
+// NewRigOn is NewRig on a network.
 func NewRigOn(t testing.TB, network *Network, change func(*Options)) *Rig {
 	t.Helper()
 	r := &Rig{T: t, Engine: codec.NewEngine(), Log: &LogBuffer{}, Network: network}
@@ -200,7 +203,7 @@ func (r *Rig) Configure(c gateway.Config) {
 	}
 }
 
-// Instance is one of service "users" in a zone.
+// Instance returns an instance of the service "users".
 func Instance(id, zone, version, address string) *federation.Instance {
 	return &federation.Instance{
 		Key:      federation.Key{Service: "users", ID: id},
@@ -209,6 +212,7 @@ func Instance(id, zone, version, address string) *federation.Instance {
 	}
 }
 
+// RegionOf returns a zone's region.
 func RegionOf(zone string) string {
 	if zone == "az3" {
 		return "south"
@@ -216,13 +220,13 @@ func RegionOf(zone string) string {
 	return "east"
 }
 
-// Register makes these the instances there are.
+// Register replaces all instances.
 func (r *Rig) Register(instances ...*federation.Instance) {
 	r.Replace(instances...)
 	r.Follow()
 }
 
-// Replace does so in the catalog; the gateway is not told yet.
+// Replace is Register without notifying the forwarder.
 func (r *Rig) Replace(instances ...*federation.Instance) {
 	revision := r.Catalog.Snapshot().Revision + 1
 	for _, i := range instances {
@@ -237,7 +241,7 @@ func (r *Rig) Put(i *federation.Instance) {
 	r.Catalog.Apply([]federation.Change{{Put: i, Revision: i.Revision}}, i.Revision)
 }
 
-// Follow gives the gateway what the catalog has changed.
+// Follow passes the catalog's changes to the forwarder.
 func (r *Rig) Follow() {
 	select {
 	case <-r.Subscription.C():
@@ -264,10 +268,10 @@ func (r *Rig) Settled() {
 // endpoint with the lowest id.
 func FirstByID(o *Options) { o.Rand = func() uint64 { return 0 } }
 
-// PatientFailures in a row would eject an endpoint.
+// PatientFailures is the number of consecutive failures that eject an endpoint with Patient.
 const PatientFailures = 1000
 
-// Patient has nothing ejected, for tests of what is tried again.
+// Patient turns ejection off, for tests of retries.
 func Patient(t testing.TB) func(*Options) {
 	return func(o *Options) {
 		FirstByID(o)
@@ -275,7 +279,7 @@ func Patient(t testing.TB) func(*Options) {
 	}
 }
 
-// UsersRoute takes everything to the service users.
+// UsersRoute returns a route for all paths to the service "users".
 func UsersRoute() gateway.Route {
 	return gateway.Route{
 		Route:      route.Route{ID: "users", Path: "/**", Service: "users", Explain: true},
@@ -295,18 +299,18 @@ func UsersConfig(fallback federation.Fallback) gateway.Config {
 	}
 }
 
-// Backend is one instance of a test: its id decides the order of firstByID.
+// Backend is one instance of a test: its id decides the order of FirstByID.
 type Backend = struct {
 	ID, Zone, Version string
 	Script            func(*Origin, net.Conn, string) bool // nil: refuses connections
 }
 
-// Stage registers origins; refused ones are nil in what it returns.
-func (r *Rig) Stage(places ...Backend) map[string]*Origin {
+// Stage starts and registers the backends, and returns their origins by id.
+func (r *Rig) Stage(backends ...Backend) map[string]*Origin {
 	r.T.Helper()
 	origins := make(map[string]*Origin)
 	var instances []*federation.Instance
-	for _, p := range places {
+	for _, p := range backends {
 		var address string
 		if p.Script == nil {
 			address = RefusingAddress(r.T)
@@ -320,7 +324,7 @@ func (r *Rig) Stage(places ...Backend) map[string]*Origin {
 	return origins
 }
 
-// InFlight is what all endpoints together work on.
+// InFlight returns the number of requests at all endpoints.
 func (r *Rig) InFlight() (n int64) {
 	for _, name := range r.Catalog.Snapshot().Services() {
 		for _, e := range r.Catalog.Snapshot().Service(name).Endpoints {
@@ -330,7 +334,7 @@ func (r *Rig) InFlight() (n int64) {
 	return n
 }
 
-// Sick has this edge's evidence say that exactly these are unhealthy.
+// Sick marks exactly these instances unhealthy.
 func (r *Rig) Sick(ids ...string) {
 	var records []federation.HealthRecord
 	for _, e := range r.Catalog.Snapshot().Service("users").Endpoints {
@@ -348,7 +352,7 @@ func (r *Rig) Sick(ids ...string) {
 	r.Follow()
 }
 
-// As has the rig take clients for the given peer.
+// As makes new connections appear to come from a peer.
 func (r *Rig) As(peer string) {
 	r.Remote.Store(&exchange.Conn{Remote: netip.AddrPortFrom(netip.MustParseAddr(peer), 4711)})
 }
