@@ -51,9 +51,9 @@ func TestDecode(t *testing.T) {
 		says                []string
 	}{
 		{"unknown field", "budget_percent: 5", "budget: 5", []string{"x.yaml:23: field budget not found"}},
-		{"unknown fault", "kind: kill", "kind: explode", []string{`x.yaml:19: faults[0].do[1]: fault kind "explode" is not known; known are`}},
+		{"unknown fault", "kind: kill", "kind: explode", []string{`x.yaml:19: faults[0].do[1]: fault kind "explode" is unknown; the kinds are`}},
 		{"unknown field of a fault", `parts: ["az1/*"]`, "part: az1", []string{"x.yaml:19: field part not found"}},
-		{"field of no use to a fault", `parts: ["az1/*"]`, "percent: 5", []string{"x.yaml:19: faults[0].do[1]: fault kill: it has no use for"}},
+		{"field of no use to a fault", `parts: ["az1/*"]`, "percent: 5", []string{"x.yaml:19: faults[0].do[1]: fault kill: it has no field"}},
 		{"fault after the end", "at: 2s", "at: 9s", []string{"x.yaml:15: faults[0].for: found 3s from 9s on, which is not within the load's 10s"}},
 		{"fault at the end", "at: 2s", "at: 10s", []string{"faults[0].at: found 10s, allowed from 0 and before the load's end at 10s"}},
 		{"wrong type", "rate: 100", "rate: many", []string{"x.yaml:4: cannot unmarshal", "many"}},

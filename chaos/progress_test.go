@@ -26,7 +26,7 @@ func (w *standing) Write(text []byte) (int, error) {
 }
 
 // TestNobodyReads: a terminal that stands still keeps no budget from ending a
-// run, and nothing from being reverted.
+// run, and drop packets from being reverted.
 func TestNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")

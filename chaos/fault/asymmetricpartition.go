@@ -7,52 +7,41 @@ import (
 	"strings"
 )
 
-// newAsymmetricPartition cuts ways between nodes, each by itself, as a seed
-// draws them. From are the nodes of the primaries, To those of the standbys; the
-// others have a Consul server alone. Clients reach them all.
-func newAsymmetricPartition(spec Spec, target any) (Fault, error) {
-	links, err := need[Links](target, "network")
-	if err != nil {
-		return nil, err
-	}
-	known := links.Nodes()
-	primaries, err := match("nodes", spec.From, known)
-	if err != nil {
-		return nil, err
-	}
-	standbys, err := match("nodes", spec.To, known)
-	if err != nil {
-		return nil, err
-	}
+// newAsymmetricPartition blocks one-way links that are drawn at random from the seed.
+// From names the primaries' nodes and To the standbys'; the other nodes run only a
+// Consul server. Clients still reach every node.
+func newAsymmetricPartition(b *builder) *plan {
+	nodes := b.allNodes()
+	primaries, standbys := b.match("nodes", b.From, nodes), b.match("nodes", b.To, nodes)
 	for _, node := range standbys {
 		if slices.Contains(primaries, node) {
-			return nil, fmt.Errorf("nodes: %s is both in from and in to", node)
+			b.fail("nodes: %s is both in from and in to", node)
 		}
 	}
-	cut := drawCuts(known, primaries, standbys, spec.Seed)
-	return blocking(target, cut.describe(spec.Seed), links, cut.links()), nil
+	if b.err != nil {
+		return nil
+	}
+	c := drawCuts(nodes, primaries, standbys, b.Seed)
+	return b.block(c.describe(b.Seed), c.links())
 }
 
-// cuts are ways between nodes through which nothing gets.
+// cuts is a set of blocked links.
 type cuts struct {
 	nodes []string
 	cut   map[link]bool
 }
 
-// drawCuts draws until the cuts are one-sided and leave what the standby must
-// know to be known: without that it goes in rightly, as it would if the
-// primaries had died. Same arguments, same cuts. It ends, as it is bound to draw
-// a single way sooner or later, which is both.
+// drawCuts draws until the cuts are one-sided and leave a primary visible. With no
+// primary visible, the standby would be right to take over. The same arguments give the
+// same cuts. The loop ends because a single blocked link meets both conditions.
 func drawCuts(nodes, primaries, standbys []string, seed int64) *cuts {
 	rng := rand.New(rand.NewPCG(uint64(seed), 4))
 	for {
 		c := &cuts{nodes: nodes, cut: make(map[link]bool)}
 		density := 10 + rng.IntN(60) // percent
-		for _, from := range nodes {
-			for _, to := range nodes {
-				if from != to && rng.IntN(100) < density {
-					c.cut[link{from, to}] = true
-				}
+		for _, l := range linksBetween(nodes, nodes, false) {
+			if rng.IntN(100) < density {
+				c.cut[l] = true
 			}
 		}
 		if c.oneSided() && c.primaryVisible(primaries, standbys) {
@@ -61,29 +50,24 @@ func drawCuts(nodes, primaries, standbys []string, seed int64) *cuts {
 	}
 }
 
-// oneSided reports whether any way is cut whose way back is not.
+// oneSided reports whether some link is blocked while its opposite direction is not.
 func (c *cuts) oneSided() bool {
-	for way := range c.cut {
-		if !c.cut[link{way.to, way.from}] {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.links(), func(l link) bool { return !c.cut[link{l.to, l.from}] })
 }
 
-// roundTrip reports whether a question and its answer get through.
+// roundTrip reports whether packets pass in both directions.
 func (c *cuts) roundTrip(a, b string) bool { return !c.cut[link{a, b}] && !c.cut[link{b, a}] }
 
-// reachable is [cuts.trip], or two through another node of those among, as
-// memberlist and Serf have others ask for them.
+// reachable reports whether a can probe b, directly or through one node of among, like
+// the indirect probes of memberlist and Serf.
 func (c *cuts) reachable(a, b string, among []string) bool {
 	return a == b || c.roundTrip(a, b) || slices.ContainsFunc(among, func(via string) bool {
 		return via != a && via != b && c.roundTrip(a, via) && c.roundTrip(via, b)
 	})
 }
 
-// primaryVisible reports whether some primary's life can be told: by every standby, itself
-// or through another edge, or by every Consul server that may lead.
+// primaryVisible reports whether some primary is reachable from every standby, or from
+// every Consul server that could be the leader.
 func (c *cuts) primaryVisible(primaries, standbys []string) bool {
 	edges := slices.Concat(primaries, standbys)
 	leaders := c.leaders()
@@ -94,8 +78,8 @@ func (c *cuts) primaryVisible(primaries, standbys []string) bool {
 	})
 }
 
-// leaders are the nodes that have a majority with those they have a direct trip
-// to. Without any no standby goes in.
+// leaders returns the nodes that reach a majority directly. Without a leader, no standby
+// takes over.
 func (c *cuts) leaders() []string {
 	var list []string
 	for _, node := range c.nodes {
@@ -112,22 +96,19 @@ func (c *cuts) leaders() []string {
 	return list
 }
 
-// links are what is cut, in the order of the nodes.
+// links returns the blocked links in the order of the nodes.
 func (c *cuts) links() []link {
-	return slices.DeleteFunc(linksBetween(c.nodes, c.nodes, false), func(way link) bool { return !c.cut[way] })
+	return slices.DeleteFunc(linksBetween(c.nodes, c.nodes, false), func(l link) bool { return !c.cut[l] })
 }
 
-// describe have the seed, and the cuts by sender.
+// describe returns the seed and the blocked links, grouped by sender.
 func (c *cuts) describe(seed int64) string {
-	to := make(map[string][]string)
-	for _, way := range c.links() {
-		to[way.from] = append(to[way.from], way.to)
-	}
 	var parts []string
 	for _, from := range c.nodes {
-		if len(to[from]) > 0 {
-			parts = append(parts, from+" to "+list(to[from]))
+		to := slices.DeleteFunc(slices.Clone(c.nodes), func(to string) bool { return !c.cut[link{from, to}] })
+		if len(to) > 0 {
+			parts = append(parts, from+" to "+list(to))
 		}
 	}
-	return fmt.Sprintf("seed %d: nothing from %s", seed, strings.Join(parts, "; from "))
+	return fmt.Sprintf("seed %d: drop packets from %s", seed, strings.Join(parts, "; from "))
 }

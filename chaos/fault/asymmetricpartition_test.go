@@ -113,7 +113,7 @@ func TestAsymmetricPartition(t *testing.T) {
 	f := create(t, spec, n)
 	same(t, "before", n.asked(), nil)
 	want := drawCuts(drawnNodes, drawnPrimaries, drawnStandbys, 7)
-	if f.String() != want.describe(7) || !strings.HasPrefix(f.String(), "seed 7: nothing from az") {
+	if f.String() != want.describe(7) || !strings.HasPrefix(f.String(), "seed 7: drop packets from az") {
 		t.Errorf("it is called %q", f)
 	}
 	var breaks, reverts []string
@@ -122,18 +122,18 @@ func TestAsymmetricPartition(t *testing.T) {
 		reverts = append(reverts, fmt.Sprintf("block %s %s false", way.from, way.to))
 	}
 	slices.Reverse(reverts)
-	broken(t, f)
+	injected(t, f)
 	same(t, "broken", n.asked(), breaks)
 	reverted(t, f)
 	same(t, "reverted", n.asked(), reverts)
 	for name, wrong := range map[string]Spec{
-		`"client" matches none`:     {Kind: spec.Kind, From: []string{"az1"}, To: []string{"client"}, Seed: 1},
-		`"az9" matches none`:        {Kind: spec.Kind, From: []string{"az9"}, To: []string{"az3"}, Seed: 1},
-		"az3 is both in from and":   {Kind: spec.Kind, From: []string{"az*"}, To: []string{"az3"}, Seed: 1},
-		`it needs "seed"`:           {Kind: spec.Kind, From: []string{"az1"}, To: []string{"az3"}},
-		`it needs "to"`:             {Kind: spec.Kind, From: []string{"az1"}, Seed: 1},
-		"seed is out of range":      {Kind: spec.Kind, From: []string{"az1"}, To: []string{"az3"}, Seed: -1},
-		`it has no use for "client`: {Kind: spec.Kind, From: []string{"az1"}, To: []string{"az3"}, Client: true, Seed: 1},
+		`"client" matches none`:   {Kind: spec.Kind, From: []string{"az1"}, To: []string{"client"}, Seed: 1},
+		`"az9" matches none`:      {Kind: spec.Kind, From: []string{"az9"}, To: []string{"az3"}, Seed: 1},
+		"az3 is both in from and": {Kind: spec.Kind, From: []string{"az*"}, To: []string{"az3"}, Seed: 1},
+		`it needs "seed"`:         {Kind: spec.Kind, From: []string{"az1"}, To: []string{"az3"}},
+		`it needs "to"`:           {Kind: spec.Kind, From: []string{"az1"}, Seed: 1},
+		"seed is out of range":    {Kind: spec.Kind, From: []string{"az1"}, To: []string{"az3"}, Seed: -1},
+		`it has no field "client`: {Kind: spec.Kind, From: []string{"az1"}, To: []string{"az3"}, Client: true, Seed: 1},
 	} {
 		if _, err := New(wrong, n); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%+v: %v, want %q", wrong, err, name)

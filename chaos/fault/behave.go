@@ -1,27 +1,22 @@
 package fault
 
-import "context"
+import (
+	"context"
+	"fmt"
+)
 
-// behaving lets the instances that spec names misbehave. An instance has one
-// behaviour: two such faults on it at a time would undo each other.
-func behaving(what string, spec *Spec, target any) (Fault, error) {
-	_, matched, err := parts(spec.Parts, target)
-	if err != nil {
-		return nil, err
-	}
-	instances, err := need[Instances](target, "instances that misbehave when told")
-	if err != nil {
-		return nil, err
-	}
-	percent, delay := spec.Percent, spec.Delay
-	return &plan{name: what + list(matched), do: func(ctx context.Context, u *undo) error {
-		for _, part := range matched {
-			// Before the call, which may have done it and yet fail.
-			u.push("let "+part+" behave", func(ctx context.Context) error { return instances.Behave(ctx, part, 0, 0) })
-			if err := instances.Behave(ctx, part, percent, delay); err != nil {
-				return err
-			}
-		}
-		return nil
-	}}, nil
+// newSubsetErrors makes instances fail a share of their requests.
+func newSubsetErrors(b *builder) *plan { return b.misbehave(fmt.Sprintf("%d%% errors: ", b.Percent)) }
+
+// newSubsetSlow delays the responses of instances.
+func newSubsetSlow(b *builder) *plan { return b.misbehave(fmt.Sprintf("%s slower: ", b.Delay)) }
+
+// misbehave returns a fault that sets the error rate and the delay of instances. Two such
+// faults on one instance overwrite each other.
+func (b *builder) misbehave(name string) *plan {
+	parts, instances := b.parts(), need[Instances](b, "instances that can simulate errors and delays")
+	return &plan{name: name + list(parts), do: injectEach(parts, func(ctx context.Context, u *undo, part string) error {
+		u.push("reset "+part, func(ctx context.Context) error { return instances.Behave(ctx, part, 0, 0) })
+		return instances.Behave(ctx, part, b.Percent, b.Delay)
+	})}
 }

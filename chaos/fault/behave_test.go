@@ -20,7 +20,7 @@ func TestSubsetMisbehaves(t *testing.T) {
 		if f.String() != test.words {
 			t.Errorf("it is called %q, want %q", f, test.words)
 		}
-		broken(t, f)
+		injected(t, f)
 		reverted(t, f)
 		same(t, "asked", z.asked(), []string{"az1/users v2 " + test.how, "az2/users v2 " + test.how, "az2/users v2 0 0s", "az1/users v2 0 0s"})
 

@@ -58,7 +58,7 @@ func TestCertificateExpired(t *testing.T) {
 	m := newMachine(t, "az1/edge", "az2/edge")
 	z := &zoneMeans{}
 	f := create(t, Spec{Kind: "certificate-expired", Zones: []string{"*"}}, whole{machine: m, zoneMeans: z})
-	broken(t, f)
+	injected(t, f)
 	same(t, "issued", z.asked(), []string{"expired az1", "expired az2"})
 	reverted(t, f)
 	same(t, "issued to revert", z.asked(), []string{"good az2", "good az1"})

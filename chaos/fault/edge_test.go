@@ -115,11 +115,12 @@ func TestRegistrationStorm(t *testing.T) {
 		t.Errorf("it is called %q", f)
 	}
 	const ttl = time.Second
-	f, err := storming(&spec, z, ttl)
-	if err != nil {
-		t.Fatal(err)
+	b := &builder{Spec: spec, target: z}
+	f := b.storm(ttl)
+	if b.err != nil {
+		t.Fatal(b.err)
 	}
-	broken(t, f)
+	injected(t, f)
 	eventually(t, "all are registered", counts(t, client, stormService, spec.Count))
 	took(t, f)
 	short, none := federation.Duration(ttl), federation.Duration(0)
@@ -159,11 +160,11 @@ func TestRegistrationStorm(t *testing.T) {
 func TestRegistrationStormRefused(t *testing.T) {
 	z, client := newOneZone(t)
 	f := create(t, Spec{Kind: "registration-storm", Zones: []string{"az1"}, Count: 40, Rate: 200}, z)
-	broken(t, f)
+	injected(t, f)
 	eventually(t, "all are registered", counts(t, client, stormService, 40))
 	late := create(t, Spec{Kind: "registration-storm", Zones: []string{"az1"}, Count: 1, Rate: 1}, z)
 	long := create(t, Spec{Kind: "registration-storm", Zones: []string{"az1"}, Count: maxCount, Rate: 100}, z)
-	broken(t, long)
+	injected(t, long)
 	lacks(t, long, "of 100000 instances were registered")
 	z.stop()
 	var gone *api.UnreachableError
@@ -199,7 +200,7 @@ func TestBadConfigurationAtEdge(t *testing.T) {
 	before := ask().Hash
 	for _, flaw := range Flaws() {
 		f := create(t, Spec{Kind: "bad-configuration", Zones: []string{"az1"}, Flaw: flaw}, z)
-		broken(t, f)
+		injected(t, f)
 		took(t, f)
 		if ask().Error == "" {
 			t.Errorf("%s took effect, and no error is told", flaw)
@@ -225,7 +226,7 @@ func TestBadConfigurationAtEdge(t *testing.T) {
 func TestCertificateExpiredAtEdge(t *testing.T) {
 	z, client := newOneZone(t)
 	f := create(t, Spec{Kind: "certificate-expired", Zones: []string{"az1"}}, z)
-	broken(t, f)
+	injected(t, f)
 	took(t, f)
 	reverted(t, f)
 	eventually(t, "it has the new one", func() error {
@@ -248,7 +249,7 @@ func TestStormSlips(t *testing.T) {
 	s := &storm{count: 1, zones: []string{"az1"}, edges: []*api.Client{edge, edge}}
 	s.workers.Go(func() { s.runWorker(t.Context(), 0, []stormInstance{{n: slip, due: time.Now()}}) })
 	s.workers.Wait()
-	if err := s.effect(limited(t)); err == nil || !strings.Contains(err.Error(), "broke down: panic") {
+	if err := s.effect(limited(t)); err == nil || !strings.Contains(err.Error(), "crashed: panic") {
 		t.Errorf("effect: %v", err)
 	}
 	s.tried[0] = []int{slip}

@@ -63,12 +63,12 @@ func TestEffectOfNothing(t *testing.T) {
 	m := newMachine(t, "az1/edge", "az1/etcd", "az1/consul")
 	n := &network{nodes: []string{"az1", "az2", "w1"}}
 	for _, spec := range everything(t) {
-		lacks(t, create(t, spec, whole{m, n, &zoneMeans{documents: "documents.yaml", clock: "clock"}}), "it is not broken")
+		lacks(t, create(t, spec, whole{m, n, &zoneMeans{documents: "documents.yaml", clock: "clock"}}), "is not injected")
 	}
 	f := create(t, Spec{Kind: "partition", From: []string{"az1"}}, n)
-	broken(t, f)
+	injected(t, f)
 	reverted(t, f)
-	lacks(t, f, "it is not broken")
+	lacks(t, f, "is not injected")
 }
 
 // TestEffectOnProcesses: the parts are gone, or stopped, unless somebody brings
@@ -79,22 +79,22 @@ func TestEffectOnProcesses(t *testing.T) {
 		{Kind: "kill", Parts: []string{"az2/*"}}, {Kind: "subset-crash", Parts: []string{"*/etcd"}}, {Kind: "etcd-gone"}, {Kind: "etcd-leader-kill"},
 	} {
 		f := create(t, spec, m)
-		broken(t, f)
+		injected(t, f)
 		took(t, f)
 		if err := m.Start(limited(t), "az2/etcd"); err != nil {
 			t.Fatal(err)
 		}
-		lacks(t, f, "az2/etcd runs")
+		lacks(t, f, "az2/etcd is running")
 		_ = m.Signal("az2/etcd", syscall.SIGKILL)
 		reverted(t, f)
 	}
 	f := create(t, Spec{Kind: "freeze", Parts: []string{"az1/*"}}, m)
-	broken(t, f)
+	injected(t, f)
 	took(t, f)
 	if err := m.Signal("az1/etcd", syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	lacks(t, f, "az1/etcd", "goes on")
+	lacks(t, f, "az1/etcd", "is still running")
 	reverted(t, f)
 }
 
@@ -115,7 +115,7 @@ func TestEffectOnLinks(t *testing.T) {
 	} {
 		n := &network{nodes: []string{"az1", "az2"}}
 		f := create(t, spec, n)
-		broken(t, f)
+		injected(t, f)
 		ways := len(n.asked())
 		took(t, f)
 		if looked := n.asked(); len(looked) != ways {
@@ -161,7 +161,7 @@ type parted struct {
 
 // TestEffectOnEdges: one edge that says so does not stand for another.
 func TestEffectOnEdges(t *testing.T) {
-	const seen = "it has not refused"
+	const seen = "the edge has not rejected"
 	valid, expired := time.Now().Add(time.Hour), time.Now().Add(-time.Hour)
 	for _, test := range []struct {
 		spec Spec
@@ -183,7 +183,7 @@ func TestEffectOnEdges(t *testing.T) {
 		a := newAnswering(t, "az1", "az2")
 		a.documents = file(t, goodDocuments)
 		f := create(t, test.spec, parted{bare{&machine{names: []string{"az1/edge", "az2/edge"}}}, a})
-		broken(t, f)
+		injected(t, f)
 		a.said["az1"].Store(&test.took)
 		for _, said := range test.not {
 			a.said["az2"].Store(&said)
@@ -200,7 +200,7 @@ func TestEffectOnEdges(t *testing.T) {
 			bare
 			*zoneMeans
 		}{bare{&machine{names: []string{"az1/edge", "az2/edge"}}}, a.zoneMeans})
-		broken(t, f)
+		injected(t, f)
 		took(t, f)
 		reverted(t, f)
 	}

@@ -1,6 +1,6 @@
-// Package fault breaks parts of a federation and reverts them, one kind of fault
-// a file. What it breaks is a target that it knows by small interfaces alone:
-// the lab on this machine, or one that brings commands of its own.
+// Package fault injects faults into a federation and reverts them. It knows its target
+// only through small interfaces. The target is the lab on this machine, or a deployment
+// that brings its own commands.
 package fault
 
 import (
@@ -13,31 +13,31 @@ import (
 	"time"
 )
 
-// ErrUnsupported is wrapped by the errors of a target that cannot do a fault.
-var ErrUnsupported = errors.New("the target cannot do this fault")
+// ErrUnsupported is wrapped by the error for a fault that the target cannot inject.
+var ErrUnsupported = errors.New("the target does not support this fault")
 
-// Fault is one thing that is broken and reverted. It is for one caller at a time.
+// Fault is a failure that can be injected and reverted. It is not safe for concurrent
+// use.
 type Fault interface {
-	// Inject breaks it. After an error it may be broken in part, until Revert.
+	// Inject injects the fault. After an error, part of it may be active until Revert.
 	Inject(ctx context.Context) error
-	// Revert undoes exactly what Inject did, in reverse order. It goes on after
-	// an error and joins them; what could not be undone is tried again by the
-	// next Revert. It does nothing when there is nothing to undo.
+	// Revert undoes what Inject did, if anything, in reverse order. It continues after
+	// errors and joins them. The next call retries the steps that failed.
 	Revert(ctx context.Context) error
-	// String says in a few words what is broken, and where.
+	// String describes the fault and its location in a few words.
 	String() string
 }
 
-// Effective is of faults that can tell whether they took effect. A fault that
-// did not proves nothing about what was to survive it.
+// Effective is implemented by faults that can verify that they took effect. A fault
+// without effect proves nothing.
 type Effective interface {
-	// Effect returns nil when the fault took effect, else what is missing. It
-	// is called after Inject and before Revert, and may wait for it until ctx ends.
+	// Effect returns an error unless the fault took effect. It is called between Inject and
+	// Revert, and may wait until ctx ends.
 	Effect(ctx context.Context) error
 }
 
-// Spec is a fault as a drill's YAML has it. A field that its kind has no use
-// for must be left out.
+// Spec is a fault in a drill's YAML. Fields that do not apply to its kind must be
+// omitted.
 type Spec struct {
 	// Kind is one of [Kinds].
 	Kind string `yaml:"kind"`
@@ -48,54 +48,52 @@ type Spec struct {
 	// nodes that are not in From.
 	From []string `yaml:"from"`
 	To   []string `yaml:"to"`
-	// Client includes where the load comes from in To.
+	// Client adds the load generator's machine to To.
 	Client bool `yaml:"client"`
 	// Zones are names of zones, or "*" for all that have an edge.
 	Zones []string `yaml:"zones"`
-	// Percent is of packets or of requests, 1 to 100.
+	// Percent is the share of packets or requests that fail, 1 to 100.
 	Percent int `yaml:"percent"`
-	// Delay is how much slower, one way for links; for restart: how long down.
+	// Delay is the added latency (one way, for links), the downtime of a restart, or the
+	// pause between two edges of a rolling upgrade.
 	Delay time.Duration `yaml:"delay"`
 	// Rate is bytes/s for slow-link, registrations/s for registration-storm.
 	Rate int64 `yaml:"rate"`
 	// Jump is added to the wall clock; it may be negative.
 	Jump time.Duration `yaml:"jump"`
-	// Count is how many instances register in all.
+	// Count is the number of instances that register.
 	Count int `yaml:"count"`
-	// Memory is how many bytes each process may allocate from then on.
+	// Memory is how many more bytes each process may allocate.
 	Memory int64 `yaml:"memory"`
 	// CPU is percent of one CPU for each process.
 	CPU int `yaml:"cpu"`
-	// Port is that of the edges' gossip.
+	// Port is the edges' gossip port.
 	Port int `yaml:"port"`
 	// Binary is the path of another version of the program.
 	Binary string `yaml:"binary"`
-	// Seed is what the cuts of asymmetric-partition are drawn from, 1 and more.
-	// There From are the nodes of the primaries, and To those of the standbys.
+	// Seed determines the links that asymmetric-partition blocks; at least 1. For that kind,
+	// From names the primaries and To the standbys.
 	Seed int64 `yaml:"seed"`
-	// Flaw is how a pushed configuration is bad; see [Flaws].
+	// Flaw is the defect of a bad configuration, one of [Flaws].
 	Flaw string `yaml:"flaw"`
 }
 
-// Commands is a target that may do a fault by means of its own; it is asked
-// first.
+// Commands is a target with its own implementations of faults. They take precedence.
 type Commands interface {
 	Command(spec Spec) (Fault, bool)
 }
 
-// Kinds are the kinds of fault, sorted.
+// Kinds returns the kinds of fault, sorted.
 func Kinds() []string {
 	return slices.Sorted(maps.Keys(kinds()))
 }
 
-// New checks spec against target and breaks nothing. An unknown kind, a field
-// that is missing, out of range or of no use to the kind, and a pattern that
-// matches nothing are errors that name it; a target that lacks what the kind
-// needs is [ErrUnsupported].
+// New validates spec against target and returns the fault, without injecting it. If the
+// target lacks something that the kind needs, the error wraps [ErrUnsupported].
 func New(spec Spec, target any) (Fault, error) {
 	k, known := kinds()[spec.Kind]
 	if !known {
-		return nil, fmt.Errorf("fault kind %q is not known; known are %s", spec.Kind, strings.Join(Kinds(), ", "))
+		return nil, fmt.Errorf("fault kind %q is unknown; the kinds are %s", spec.Kind, strings.Join(Kinds(), ", "))
 	}
 	if err := spec.check(&k); err != nil {
 		return nil, fmt.Errorf("fault %s: %w", spec.Kind, err)
@@ -105,17 +103,20 @@ func New(spec Spec, target any) (Fault, error) {
 			return f, nil
 		}
 	}
-	if err := spec.complete(&k); err != nil {
-		return nil, fmt.Errorf("fault %s: %w", spec.Kind, err)
+	b := &builder{Spec: spec, target: target}
+	for _, name := range k.needs {
+		if !slices.ContainsFunc(spec.given(), func(f field) bool { return f.name == name }) {
+			b.fail("it needs %q", name)
+		}
 	}
-	f, err := k.build(spec, target)
-	if err != nil {
-		return nil, fmt.Errorf("fault %s: %w", spec.Kind, err)
+	f := k.build(b)
+	if b.err != nil {
+		return nil, fmt.Errorf("fault %s: %w", spec.Kind, b.err)
 	}
 	return f, nil
 }
 
-// kinds are how each kind of fault is made.
+// kinds returns the fields and the constructor of each kind of fault.
 func kinds() map[string]kind {
 	return map[string]kind{
 		"asymmetric-partition": {needs: []string{"from", "to", "seed"}, build: newAsymmetricPartition},

@@ -115,18 +115,18 @@ func TestNewRefuses(t *testing.T) {
 		spec  Spec
 		names []string
 	}{
-		{Spec{Kind: "meteor"}, []string{`"meteor"`, "known are asymmetric-partition, bad-configuration"}},
+		{Spec{Kind: "meteor"}, []string{`"meteor"`, "the kinds are asymmetric-partition, bad-configuration"}},
 		{Spec{}, []string{`kind ""`}},
 		{Spec{Kind: "kill"}, []string{"fault kill", `needs "parts"`}},
 		{Spec{Kind: "kill", Parts: []string{"az3/*"}}, []string{`"az3/*" matches none of az1/edge, az2/edge`}},
 		{Spec{Kind: "kill", Parts: []string{"az1/*", "*"}}, []string{`"*" matches none`}},
 		{Spec{Kind: "kill", Parts: []string{"[az1"}}, []string{`"[az1"`, "syntax error"}},
 		{Spec{Kind: "kill", Parts: []string{""}}, []string{"parts is out of range"}},
-		{Spec{Kind: "kill", Parts: []string{"*/*"}, Percent: 5}, []string{`no use for "percent"`, "it takes parts"}},
+		{Spec{Kind: "kill", Parts: []string{"*/*"}, Percent: 5}, []string{`no field "percent"`, "it takes parts"}},
 		{Spec{Kind: "loss", From: []string{"az1"}, Percent: 101}, []string{"percent is out of range", "1 to 100"}},
 		{Spec{Kind: "loss", From: []string{"az1"}, Percent: -1}, []string{"percent is out of range"}},
 		{Spec{Kind: "loss", From: []string{"az9"}, Percent: 1}, []string{`"az9" matches none of az1, az2`}},
-		{Spec{Kind: "partition", From: []string{"*"}}, []string{"to is left with none"}},
+		{Spec{Kind: "partition", From: []string{"*"}}, []string{`leaves none for "to"`}},
 		{Spec{Kind: "partition", From: []string{"az1"}, To: []string{"az1"}}, []string{"no link from az1 to itself"}},
 		{Spec{Kind: "slow-link", From: []string{"az1"}}, []string{`needs "delay" or "rate"`}},
 		{Spec{Kind: "slow-link", From: []string{"az1"}, Delay: time.Hour}, []string{"delay is out of range"}},

@@ -8,17 +8,80 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"github.com/grayfed/grayfed/edge/api"
 )
 
-// swapFile puts content in the place of the file's, in one step, and pushes
-// what brings the very bytes and mode back, or removes the file where there
-// was none.
+// Flaws returns the defects that a bad configuration can have: it is not YAML, it has an
+// unknown field, or it is invalid as a whole because two routes have the same name.
+func Flaws() []string { return []string{"syntax", "unknown-field", "invalid"} }
+
+// flawed returns the text that a flaw appends to the documents.
+func flawed(flaw string) string {
+	switch flaw {
+	case "syntax":
+		return "apiVersion: grayfed/v1\nkind: Service\nmetadata: { name: [\n"
+	case "unknown-field":
+		return "apiVersion: grayfed/v1\nkind: Service\nmetadata: { name: drill-bad-configuration }\nspec: { no-such-field: 1 }\n"
+	default:
+		const route = "apiVersion: grayfed/v1\nkind: Route\nmetadata: { name: drill-bad-configuration }\n" +
+			"spec: { path: \"/drill-bad-configuration\", upstream: \"http://127.0.0.1:9\" }\n"
+		return route + "---\n" + route
+	}
+}
+
+// newBadConfiguration appends documents that edges must reject to the files they watch.
+func newBadConfiguration(b *builder) *plan {
+	zones, files := zoneFiles(b, "documents file", Documents.Documents)
+	rejected := func(status *api.Federation) error {
+		if status.Documents.Error == "" {
+			return errors.New("the edge has not rejected the documents")
+		}
+		return nil
+	}
+	corrupt := func(_ context.Context, u *undo, file string) error {
+		before, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		return swapFile(u, file, append(before, "\n---\n"+flawed(b.Flaw)...))
+	}
+	name := fmt.Sprintf("push bad configuration (%s) to %s", b.Flaw, list(zones))
+	return &plan{name: name, do: injectEach(files, corrupt), effect: b.checkEdges(zones, rejected)}
+}
+
+// newClockJump shifts the wall clock of edges through their clock files. Other processes
+// are not affected.
+func newClockJump(b *builder) *plan {
+	zones, files := zoneFiles(b, "clock file", Clocks.ClockFile)
+	shift := func(_ context.Context, u *undo, file string) error {
+		return swapFile(u, file, []byte(b.Jump.String()+"\n"))
+	}
+	return &plan{name: fmt.Sprintf("shift the clock of %s by %+v", list(zones), b.Jump), do: injectEach(files, shift)}
+}
+
+// zoneFiles returns the spec's zones and their files. Zones may share a file.
+func zoneFiles[T any](b *builder, what string, fileOf func(T, string) string) (zones, files []string) {
+	target, zones := need[T](b, what), b.zones()
+	for _, zone := range zones {
+		if file := fileOf(target, zone); file == "" {
+			b.fail("%w: zone %s has no %s", ErrUnsupported, zone, what)
+		} else if !slices.Contains(files, file) {
+			files = append(files, file)
+		}
+	}
+	return zones, files
+}
+
+// swapFile replaces a file's content atomically. Its undo step restores the bytes and the
+// mode, or removes a file that did not exist.
 func swapFile(u *undo, path string, content []byte) error {
 	before, mode, err := readFile(path)
 	if err != nil {
 		return err
 	}
-	u.push("bring back "+path, func(context.Context) error {
+	u.push("restore "+path, func(context.Context) error {
 		now, _, err := readFile(path)
 		switch {
 		case err != nil:
@@ -26,7 +89,7 @@ func swapFile(u *undo, path string, content []byte) error {
 		case bytes.Equal(now, before) && (now == nil) == (before == nil):
 			return nil
 		case !bytes.Equal(now, content):
-			return errors.New("somebody else has changed it meanwhile; it is left as it is")
+			return errors.New("somebody else changed the file during the drill, so it was not restored")
 		case before == nil:
 			return os.Remove(path)
 		}
@@ -45,14 +108,10 @@ func readFile(path string) ([]byte, fs.FileMode, error) {
 		return nil, 0, err
 	}
 	content, err := os.ReadFile(path)
-	if err != nil {
-		return nil, 0, err
-	}
-	return content, info.Mode().Perm(), nil
+	return content, info.Mode().Perm(), err
 }
 
-// replaceFile is seen whole or not at all: it writes beside, under a hidden
-// name, and renames.
+// replaceFile replaces a file atomically: it writes a hidden file and renames that.
 func replaceFile(path string, content []byte, mode fs.FileMode) (err error) {
 	file, err := os.CreateTemp(filepath.Dir(path), ".drill-*")
 	if err != nil {

@@ -57,7 +57,7 @@ func TestBadConfiguration(t *testing.T) {
 		if f.String() != "push bad configuration ("+flaw+") to az1, az2" {
 			t.Errorf("it is called %q", f)
 		}
-		broken(t, f)
+		injected(t, f)
 		content, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -97,7 +97,7 @@ func TestChangedMeanwhile(t *testing.T) {
 	path := file(t, goodDocuments)
 	target := whole{machine: &machine{names: []string{"az1/edge"}}, zoneMeans: &zoneMeans{documents: path}}
 	f := create(t, Spec{Kind: "bad-configuration", Zones: []string{"az1"}, Flaw: "syntax"}, target)
-	broken(t, f)
+	injected(t, f)
 	if err := os.WriteFile(path, []byte("theirs"), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -119,10 +119,10 @@ func TestClockJump(t *testing.T) {
 	path := file(t, "+5s\n")
 	target := whole{machine: &machine{names: []string{"az1/edge"}}, zoneMeans: &zoneMeans{clock: path}}
 	f := create(t, Spec{Kind: "clock-jump", Zones: []string{"az1"}, Jump: -90 * time.Minute}, target)
-	if f.String() != "set the clock of az1 off by -1h30m0s" {
+	if f.String() != "shift the clock of az1 by -1h30m0s" {
 		t.Errorf("it is called %q", f)
 	}
-	broken(t, f)
+	injected(t, f)
 	holds(t, path, "-1h30m0s\n")
 	reverted(t, f)
 	holds(t, path, "+5s\n")
@@ -130,7 +130,7 @@ func TestClockJump(t *testing.T) {
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	broken(t, f)
+	injected(t, f)
 	if content, err := os.ReadFile(path); err != nil || string(content) != "-1h30m0s\n" {
 		t.Errorf("written %q, %v", content, err)
 	}

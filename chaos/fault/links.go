@@ -2,104 +2,141 @@ package fault
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 )
 
-// client is the node that the load comes from, in a fault's from and to. It
-// is not among the target's nodes, so no pattern matches it by chance.
-const client = "client"
+const (
+	// client names the load generator's node in from and to. It is not one of the target's
+	// nodes, so no pattern matches it by accident.
+	client = "client"
+	// minRate is the lowest bandwidth of a slow link in bytes/s: less than a packet a second.
+	minRate = 1000
+)
 
-// link is one way between two nodes.
+// link is one direction between two nodes.
 type link struct{ from, to string }
 
-// sides are the nodes on both ends of the broken links.
-func sides(spec *Spec, target any) (links Links, from, to []string, err error) {
-	if links, err = need[Links](target, "network"); err != nil {
-		return nil, nil, nil, err
+func (l link) String() string { return l.from + " to " + l.to }
+
+// newPartition drops all packets between two groups of nodes.
+func newPartition(b *builder) *plan {
+	from, to, links := b.links(true)
+	return b.block("partition "+from+" from "+to, links)
+}
+
+// newOneWayPartition drops all packets from one group of nodes to another, but not back.
+func newOneWayPartition(b *builder) *plan {
+	from, to, links := b.links(false)
+	return b.block("drop packets from "+from+" to "+to, links)
+}
+
+// newLoss drops a share of the packets in both directions.
+func newLoss(b *builder) *plan {
+	from, to, links := b.links(true)
+	network := need[Links](b, "network")
+	return b.impair(fmt.Sprintf("lose %d%% between %s and %s", b.Percent, from, to), links,
+		func(l link) error { return network.Lose(l.from, l.to, b.Percent) },
+		func(l link) error { return network.Lose(l.from, l.to, 0) })
+}
+
+// newGossipLoss blocks only the edges' gossip port, in both directions.
+func newGossipLoss(b *builder) *plan {
+	from, to, links := b.links(true)
+	ports := need[Ports](b, "packet filter")
+	return b.impair(fmt.Sprintf("no gossip (port %d) between %s and %s", b.Port, from, to), links,
+		func(l link) error { return ports.BlockPort(l.from, l.to, b.Port, true) },
+		func(l link) error { return ports.BlockPort(l.from, l.to, b.Port, false) })
+}
+
+// newSlowLink adds latency, limits the bandwidth, or both, in both directions.
+func newSlowLink(b *builder) *plan {
+	how := ""
+	if b.Delay > 0 {
+		how += fmt.Sprintf(" by %s", b.Delay)
 	}
-	known := links.Nodes()
-	if from, err = nodes(spec.From, known); err != nil {
-		return nil, nil, nil, err
+	switch {
+	case b.Rate >= minRate:
+		how += fmt.Sprintf(" to %d bytes/s", b.Rate)
+	case b.Rate > 0:
+		b.fail("rate is %d bytes/s, allowed at least %d", b.Rate, minRate)
+	case b.Delay == 0:
+		b.fail(`it needs "delay" or "rate"`)
 	}
-	if len(spec.To) > 0 {
-		if to, err = nodes(spec.To, known); err != nil {
-			return nil, nil, nil, err
+	from, to, links := b.links(true)
+	shaper := need[Shaper](b, "traffic shaping")
+	return b.impair("slow the links between "+from+" and "+to+how, links,
+		func(l link) error { return shaper.Slow(l.from, l.to, b.Delay, b.Rate) },
+		func(l link) error { return shaper.Slow(l.from, l.to, 0, 0) })
+}
+
+func (b *builder) block(name string, links []link) *plan {
+	network := need[Links](b, "network")
+	return b.impair(name, links,
+		func(l link) error { return network.Block(l.from, l.to, true) },
+		func(l link) error { return network.Block(l.from, l.to, false) })
+}
+
+// impair returns a fault that changes each of the links.
+func (b *builder) impair(name string, links []link, inject, revert func(link) error) *plan {
+	change := func(ctx context.Context, u *undo, l link) error {
+		if err := ctx.Err(); err != nil {
+			return err
 		}
-	} else {
-		to = slices.DeleteFunc(slices.Clone(known), func(node string) bool { return slices.Contains(from, node) })
+		u.push("restore the link from "+l.String(), func(context.Context) error { return revert(l) })
+		return inject(l)
 	}
-	if spec.Client && !slices.Contains(to, client) {
+	impaired := func(ctx context.Context, c LinkChecker, l link) error { return c.Impaired(ctx, l.from, l.to) }
+	return &plan{name: name, do: injectEach(links, change), effect: checkEach(b, links, impaired)}
+}
+
+// links returns the names of the spec's two groups of nodes, and the links between them.
+func (b *builder) links(bothWays bool) (fromNames, toNames string, links []link) {
+	from, to := b.nodes(b.From), b.nodes(b.To)
+	if len(b.To) == 0 {
+		to = slices.DeleteFunc(slices.Clone(b.allNodes()), func(node string) bool { return slices.Contains(from, node) })
+	}
+	if b.Client && !slices.Contains(to, client) {
 		to = append(to, client)
 	}
 	if len(to) == 0 {
-		return nil, nil, nil, errors.New("nodes: from has them all, to is left with none")
+		b.fail(`nodes: "from" matches all nodes, which leaves none for "to"`)
+	} else if len(from) == 1 && slices.Equal(from, to) {
+		b.fail("nodes: there is no link from %s to itself", from[0])
 	}
-	if len(from) == 1 && slices.Equal(from, to) {
-		return nil, nil, nil, fmt.Errorf("nodes: there is no link from %s to itself", from[0])
-	}
-	return links, from, to, nil
+	return list(from), list(to), linksBetween(from, to, bothWays)
 }
 
-// nodes are those that patterns match, the client by its name alone.
-func nodes(patterns, known []string) ([]string, error) {
+func (b *builder) allNodes() []string {
+	if network := need[Links](b, "network"); network != nil {
+		return network.Nodes()
+	}
+	return nil
+}
+
+// nodes returns the nodes that match the patterns. Only its exact name matches the client.
+func (b *builder) nodes(patterns []string) []string {
 	others := slices.DeleteFunc(slices.Clone(patterns), func(pattern string) bool { return pattern == client })
-	matched, err := match("nodes", others, known)
-	if err == nil && len(others) < len(patterns) {
+	matched := b.match("nodes", others, b.allNodes())
+	if len(others) < len(patterns) {
 		matched = append(matched, client)
 	}
-	return matched, err
+	return matched
 }
 
-// linksBetween are the links from each of from to each of to; and back.
-func linksBetween(from, to []string, back bool) []link {
+// linksBetween returns the links from each node of from to each node of to, without duplicates.
+func linksBetween(from, to []string, bothWays bool) []link {
 	var all []link
-	add := func(way link) {
-		if way.from != way.to && !slices.Contains(all, way) {
-			all = append(all, way)
-		}
-	}
 	for _, f := range from {
 		for _, t := range to {
-			add(link{f, t})
-			if back {
-				add(link{t, f})
+			if f == t || slices.Contains(all, link{f, t}) {
+				continue
+			}
+			all = append(all, link{f, t})
+			if bothWays {
+				all = append(all, link{t, f})
 			}
 		}
 	}
 	return all
-}
-
-// onLinks does something to each of target's links, and undoes it.
-func onLinks(target any, what string, all []link, do, revert func(link) error) Fault {
-	return &plan{name: what, effect: impaired(target, all), do: func(ctx context.Context, u *undo) error {
-		for _, way := range all {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			// Before the call, which may have done it and yet fail.
-			u.push(fmt.Sprintf("revert %s to %s", way.from, way.to), func(context.Context) error { return revert(way) })
-			if err := do(way); err != nil {
-				return fmt.Errorf("%s to %s: %w", way.from, way.to, err)
-			}
-		}
-		return nil
-	}}
-}
-
-// impaired is the effect on links, where target can tell.
-func impaired(target any, all []link) func(context.Context) error {
-	evidence, ok := target.(LinkChecker)
-	if !ok {
-		return nil
-	}
-	return func(ctx context.Context) error {
-		for _, way := range all {
-			if err := evidence.Impaired(ctx, way.from, way.to); err != nil {
-				return fmt.Errorf("%s to %s: %w", way.from, way.to, err)
-			}
-		}
-		return nil
-	}
 }

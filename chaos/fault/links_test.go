@@ -61,31 +61,31 @@ func TestLinks(t *testing.T) {
 		reverts []string
 	}{
 		{
-			Spec{Kind: "partition", From: []string{"az1"}}, "part az1 from az2, w1",
+			Spec{Kind: "partition", From: []string{"az1"}}, "partition az1 from az2, w1",
 			[]string{"block az1 az2 true", "block az2 az1 true", "block az1 w1 true", "block w1 az1 true"},
 			[]string{"block w1 az1 false", "block az1 w1 false", "block az2 az1 false", "block az1 az2 false"},
 		},
 		{
-			Spec{Kind: "partition", From: []string{"az1"}, To: []string{"w*"}, Client: true}, "part az1 from w1, client",
+			Spec{Kind: "partition", From: []string{"az1"}, To: []string{"w*"}, Client: true}, "partition az1 from w1, client",
 			[]string{"block az1 w1 true", "block w1 az1 true", "block az1 client true", "block client az1 true"},
 			[]string{"block client az1 false", "block az1 client false", "block w1 az1 false", "block az1 w1 false"},
 		},
 		{
 			// Nobody is parted from itself, and no link is broken twice.
-			Spec{Kind: "partition", From: []string{"az*"}, To: []string{"az*"}}, "part az1, az2 from az1, az2",
+			Spec{Kind: "partition", From: []string{"az*"}, To: []string{"az*"}}, "partition az1, az2 from az1, az2",
 			[]string{"block az1 az2 true", "block az2 az1 true"},
 			[]string{"block az2 az1 false", "block az1 az2 false"},
 		},
 		{
-			Spec{Kind: "one-way-partition", From: []string{"az1"}, To: []string{"az2"}}, "nothing from az1 to az2",
+			Spec{Kind: "one-way-partition", From: []string{"az1"}, To: []string{"az2"}}, "drop packets from az1 to az2",
 			[]string{"block az1 az2 true"}, []string{"block az1 az2 false"},
 		},
 		{
-			Spec{Kind: "one-way-partition", From: []string{"client"}, To: []string{"az2"}}, "nothing from client to az2",
+			Spec{Kind: "one-way-partition", From: []string{"client"}, To: []string{"az2"}}, "drop packets from client to az2",
 			[]string{"block client az2 true"}, []string{"block client az2 false"},
 		},
 		{
-			Spec{Kind: "one-way-partition", From: []string{"az2"}, To: []string{"client"}}, "nothing from az2 to client",
+			Spec{Kind: "one-way-partition", From: []string{"az2"}, To: []string{"client"}}, "drop packets from az2 to client",
 			[]string{"block az2 client true"}, []string{"block az2 client false"},
 		},
 		{
@@ -93,7 +93,7 @@ func TestLinks(t *testing.T) {
 			[]string{"lose w1 az1 30", "lose az1 w1 30"}, []string{"lose az1 w1 0", "lose w1 az1 0"},
 		},
 		{
-			Spec{Kind: "slow-link", From: []string{"w1"}, To: []string{"az1"}, Delay: time.Second, Rate: 1000}, "slow w1 and az1 by 1s to 1000 bytes/s",
+			Spec{Kind: "slow-link", From: []string{"w1"}, To: []string{"az1"}, Delay: time.Second, Rate: 1000}, "slow the links between w1 and az1 by 1s to 1000 bytes/s",
 			[]string{"slow w1 az1 1s 1000", "slow az1 w1 1s 1000"}, []string{"slow az1 w1 0s 0", "slow w1 az1 0s 0"},
 		},
 		{
@@ -107,7 +107,7 @@ func TestLinks(t *testing.T) {
 			t.Errorf("it is called %q, want %q", f, test.words)
 		}
 		same(t, "before", n.asked(), nil)
-		broken(t, f)
+		injected(t, f)
 		same(t, test.words, n.asked(), test.breaks)
 		reverted(t, f)
 		same(t, "revert: "+test.words, n.asked(), test.reverts)

@@ -5,63 +5,77 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path"
-	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// pollInterval is how often it is asked whether something has come about.
-const pollInterval = 20 * time.Millisecond
+// newKill kills processes. Reverting restarts them.
+func newKill(b *builder) *plan { return b.kill("kill ", b.parts()) }
 
-// parts are those of the target that patterns match.
-func parts(patterns []string, target any) (Processes, []string, error) {
-	processes, err := need[Processes](target, "processes")
-	if err != nil {
-		return nil, nil, err
-	}
-	matched, err := match("parts", patterns, processes.Parts())
-	return processes, matched, err
+// newSubsetCrash kills the instances of a subset, so that they cannot deregister.
+func newSubsetCrash(b *builder) *plan { return b.kill("crash ", b.parts()) }
+
+// newEtcdGone kills every etcd member.
+func newEtcdGone(b *builder) *plan { return b.kill("kill all of etcd: ", b.partsNamed("etcd")) }
+
+// newConsulGone kills every Consul server.
+func newConsulGone(b *builder) *plan { return b.kill("kill all of Consul: ", b.partsNamed("consul")) }
+
+func (b *builder) kill(name string, parts []string) *plan {
+	down := &stoppedParts{processes: b.processes()}
+	return &plan{name: name + list(parts), effect: down.effect, do: func(ctx context.Context, u *undo) error {
+		u.push("restart", down.start)
+		return down.stop(ctx, parts, syscall.SIGKILL)
+	}}
 }
 
-// partsNamed are those whose last element is name: of every zone, or of all
-// zones together.
-func partsNamed(name string, target any) (Processes, []string, error) {
-	processes, err := need[Processes](target, "processes")
-	if err != nil {
-		return nil, nil, err
-	}
-	var matched []string
-	for _, part := range processes.Parts() {
-		if path.Base(part) == name {
-			matched = append(matched, part)
+// newEtcdLeaderKill kills the member that leads etcd at the time of injection.
+func newEtcdLeaderKill(b *builder) *plan {
+	b.partsNamed("etcd") // the target must have some
+	etcd := need[Leader](b, "way to find etcd's leader")
+	down := &stoppedParts{processes: b.processes()}
+	return &plan{name: "kill etcd's leader", effect: down.effect, do: func(ctx context.Context, u *undo) error {
+		leader, err := etcd.EtcdLeader(ctx)
+		if err != nil {
+			return fmt.Errorf("find etcd's leader: %w", err)
 		}
-	}
-	if len(matched) == 0 {
-		return nil, nil, fmt.Errorf("%w: it has no %s", ErrUnsupported, name)
-	}
-	return processes, matched, nil
+		u.push("restart", down.start)
+		return down.stop(ctx, []string{leader}, syscall.SIGKILL)
+	}}
 }
 
-func list(names []string) string { return strings.Join(names, ", ") }
+// newRestart stops processes gracefully and starts them after a delay. There is something
+// to revert only if that fails.
+func newRestart(b *builder) *plan {
+	parts, down := b.parts(), &stoppedParts{processes: b.processes()}
+	return &plan{name: "restart " + list(parts), do: func(ctx context.Context, u *undo) error {
+		u.push("restart", down.start)
+		if err := down.stop(ctx, parts, syscall.SIGTERM); err != nil {
+			return err
+		}
+		if err := pause(ctx, b.Delay); err != nil {
+			return err
+		}
+		return down.start(ctx)
+	}}
+}
 
-// stoppedParts are parts that a fault has ended and not started again.
+// stoppedParts holds the parts that a fault has stopped and not yet restarted.
 type stoppedParts struct {
 	processes Processes
 	parts     []string
 }
 
-// stop sends signal to all parts at once and returns when they have ended. A
-// part that had ended before is an error, and is not started again.
+// stop signals all parts at once and waits until they have exited. A part that had
+// exited before is an error, and will not be restarted.
 func (d *stoppedParts) stop(ctx context.Context, parts []string, signal syscall.Signal) error {
 	var errs []error
 	first := len(d.parts)
 	for _, part := range parts {
 		if err := d.processes.Signal(part, signal); err != nil {
-			errs = append(errs, fmt.Errorf("end %s: %w", part, err))
+			errs = append(errs, fmt.Errorf("stop %s: %w", part, err))
 			continue
 		}
 		d.parts = append(d.parts, part)
@@ -72,7 +86,6 @@ func (d *stoppedParts) stop(ctx context.Context, parts []string, signal syscall.
 	return errors.Join(errs...)
 }
 
-// awaitExit waits for a part that has been told to end.
 func (d *stoppedParts) awaitExit(ctx context.Context, part string) error {
 	for {
 		err := d.processes.Signal(part, 0)
@@ -80,29 +93,29 @@ func (d *stoppedParts) awaitExit(ctx context.Context, part string) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("ask whether %s has ended: %w", part, err)
+			return fmt.Errorf("check whether %s has exited: %w", part, err)
 		}
 		if err := pause(ctx, pollInterval); err != nil {
-			return fmt.Errorf("wait for %s to end: %w", part, err)
+			return fmt.Errorf("wait for %s to exit: %w", part, err)
 		}
 	}
 }
 
-// effect reports a part that somebody else has started again.
+// effect checks that nothing else has restarted a part.
 func (d *stoppedParts) effect(context.Context) error {
 	for _, part := range d.parts {
 		switch err := d.processes.Signal(part, 0); {
 		case err == nil:
-			return fmt.Errorf("%s runs: somebody has started it again", part)
+			return fmt.Errorf("%s is running: something else restarted it", part)
 		case !errors.Is(err, os.ErrProcessDone):
-			return fmt.Errorf("ask whether %s has ended: %w", part, err)
+			return fmt.Errorf("check whether %s has exited: %w", part, err)
 		}
 	}
 	return nil
 }
 
-// start starts them all together, as members of one quorum wait for each
-// other; it keeps those that do not start.
+// start starts all parts concurrently, because the members of a quorum wait for each
+// other. It keeps the parts that fail for the next call.
 func (d *stoppedParts) start(ctx context.Context) error {
 	failed := make([]error, len(d.parts))
 	var starting sync.WaitGroup
@@ -126,16 +139,4 @@ func (d *stoppedParts) start(ctx context.Context) error {
 	}
 	d.parts = left
 	return errors.Join(failed...)
-}
-
-// pause waits, unless ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
 }

@@ -37,9 +37,9 @@ func TestKill(t *testing.T) {
 			if f.String() != test.words {
 				t.Errorf("it is called %q, want %q", f, test.words)
 			}
-			broken(t, f)
+			injected(t, f)
 			same(t, "serving", m.serving(), test.left)
-			if err := f.Inject(limited(t)); err == nil || !strings.Contains(err.Error(), "broken already") {
+			if err := f.Inject(limited(t)); err == nil || !strings.Contains(err.Error(), "already injected") {
 				t.Errorf("broken twice: %v", err)
 			}
 			m.asked()
@@ -48,7 +48,7 @@ func TestKill(t *testing.T) {
 			if starts := len(m.asked()); starts != len(m.names)-len(test.left) {
 				t.Errorf("%d parts were started", starts)
 			}
-			broken(t, f) // and again
+			injected(t, f) // and again
 			same(t, "serving, broken again", m.serving(), test.left)
 			reverted(t, f)
 		})
@@ -80,7 +80,7 @@ func TestKillInPart(t *testing.T) {
 func TestKillDead(t *testing.T) {
 	m := zonesOfParts(t)
 	first, second := create(t, Spec{Kind: "kill", Parts: []string{"az1/edge"}}, m), create(t, Spec{Kind: "kill", Parts: []string{"az1/*"}}, m)
-	broken(t, first)
+	injected(t, first)
 	if err := second.Inject(limited(t)); !errors.Is(err, os.ErrProcessDone) || !strings.Contains(err.Error(), "az1/edge") {
 		t.Errorf("inject: %v", err)
 	}
@@ -129,7 +129,7 @@ func TestFreeze(t *testing.T) {
 	m := zonesOfParts(t)
 	before := m.ask("az1/edge")
 	f := create(t, Spec{Kind: "freeze", Parts: []string{"az1/*"}}, m)
-	broken(t, f)
+	injected(t, f)
 	eventually(t, "az1 is silent", func() error { // a signal takes a moment
 		if found := m.servingWithin(200 * time.Millisecond); !slices.Equal(found, []string{"az2/edge", "az2/etcd", "w1/consul"}) {
 			return fmt.Errorf("%q answer", found)
@@ -168,7 +168,7 @@ func TestRestart(t *testing.T) {
 	m := zonesOfParts(t)
 	before := m.ask("az1/edge")
 	f := create(t, Spec{Kind: "restart", Parts: []string{"az1/*"}, Delay: time.Millisecond}, m)
-	broken(t, f)
+	injected(t, f)
 	if after := m.ask("az1/edge"); after == "" || after == before {
 		t.Errorf("it was %s, now %s", before, after)
 	}
@@ -219,7 +219,7 @@ func TestRollingUpgrade(t *testing.T) {
 	m := zonesOfParts(t)
 	other := otherProgram(t)
 	f := create(t, Spec{Kind: "rolling-upgrade", Binary: other}, m)
-	broken(t, f)
+	injected(t, f)
 	for _, part := range []string{"az1/edge", "az2/edge"} {
 		if !strings.HasPrefix(m.ask(part), other+" ") {
 			t.Errorf("%s is %s", part, m.ask(part))
@@ -247,7 +247,7 @@ func TestRollingUpgrade(t *testing.T) {
 func TestRollingUpgradeCrashes(t *testing.T) {
 	m := zonesOfParts(t)
 	f := create(t, Spec{Kind: "rolling-upgrade", Binary: otherProgram(t), Parts: []string{"az2/edge"}, Delay: time.Minute}, m)
-	broken(t, f)
+	injected(t, f)
 	if err := m.parts["az2/edge"].command.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}

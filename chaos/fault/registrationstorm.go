@@ -1,10 +1,12 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,42 +17,30 @@ import (
 )
 
 const (
-	// stormService is what the storm's instances belong to: no route leads
-	// to it.
+	// stormService is the service of the storm's instances. No route leads to it.
 	stormService = "drill-registration-storm"
-	// stormAddress is theirs: private, as edges take instances by default, and
-	// most likely nobody's.
+	// stormAddress is private, so edges accept it by default, and is most likely unused.
 	stormAddress = "10.255.255.254:9"
-	// stormWorkers bounds the calls that are under way at a time.
+	// stormWorkers limits the calls in flight.
 	stormWorkers = 16
 )
 
-// newRegistrationStorm registers count instances, rate a second, with edges in
-// turn, and keeps sending their heartbeats. Reverted, it deregisters them. The
-// storm goes on while edges refuse or are slow, which is its point; only when
-// the first registration of a zone fails, it does not break out.
-func newRegistrationStorm(spec Spec, target any) (Fault, error) {
-	return storming(&spec, target, api.DefaultTTL)
-}
+// newRegistrationStorm registers instances at a fixed rate, with each edge in turn, and
+// sends their heartbeats. Reverting deregisters them. The storm continues when edges
+// reject calls or are slow. Only a failure of a zone's first registration stops it.
+func newRegistrationStorm(b *builder) *plan { return b.storm(api.DefaultTTL) }
 
-func storming(spec *Spec, target any, ttl time.Duration) (Fault, error) {
-	clients, err := need[Clients](target, "API")
-	if err != nil {
-		return nil, err
+func (b *builder) storm(ttl time.Duration) *plan {
+	clients, zones := need[Clients](b, "API"), b.zones()
+	if b.Rate > maxRate {
+		b.fail("rate is %d registrations/s, allowed at most %d", b.Rate, maxRate)
 	}
-	named, err := zones(spec.Zones, target)
-	if err != nil {
-		return nil, err
-	}
-	if spec.Rate > maxRate {
-		return nil, fmt.Errorf("rate is %d registrations/s, allowed are up to %d", spec.Rate, maxRate)
-	}
-	what := fmt.Sprintf("register %d instances, %d a second, in %s", spec.Count, spec.Rate, list(named))
-	var s *storm // the latest
+	name := fmt.Sprintf("register %d instances, %d a second, in %s", b.Count, b.Rate, list(zones))
+	var s *storm // of the latest injection
 	effect := func(ctx context.Context) error { return s.effect(ctx) }
-	return &plan{name: what, effect: effect, do: func(ctx context.Context, u *undo) error {
-		s = &storm{zones: named, id: time.Now().UnixNano(), ttl: ttl, count: spec.Count}
-		for _, zone := range named {
+	return &plan{name: name, effect: effect, do: func(ctx context.Context, u *undo) error {
+		s = &storm{zones: zones, id: time.Now().UnixNano(), ttl: ttl, count: b.Count}
+		for _, zone := range zones {
 			edge, err := clients.Client(zone)
 			if err != nil {
 				return err
@@ -58,26 +48,26 @@ func storming(spec *Spec, target any, ttl time.Duration) (Fault, error) {
 			s.edges = append(s.edges, edge)
 		}
 		u.push("deregister the storm's instances", s.stop)
-		return s.start(ctx, spec.Rate)
-	}}, nil
+		return s.start(ctx, b.Rate)
+	}}
 }
 
-// storm is its instances and who registers them: instance n with edge n modulo
-// the number of edges, by worker n modulo stormWorkers.
+// storm is a running registration storm. Instance n belongs to edge n modulo the number
+// of edges, and to worker n modulo stormWorkers.
 type storm struct {
 	zones []string
 	edges []*api.Client
-	id    int64 // tells the instances of storms
+	id    int64 // makes instance ids unique across storms
 	ttl   time.Duration
 	count int // of instances
 
 	cancel  context.CancelFunc
 	workers sync.WaitGroup
-	tried   [stormWorkers][]int // instances that may be registered; a worker's own until it has ended
+	tried   [stormWorkers][]int // instances that may be registered; owned by the worker while it runs
 
-	registered atomic.Int64 // instances whose last call was answered well
+	registered atomic.Int64 // instances whose last call succeeded
 	firstError atomic.Pointer[error]
-	crashed    atomic.Pointer[error] // a worker is no more
+	crashed    atomic.Pointer[error] // the panic of a worker
 }
 
 func (s *storm) key(n int) federation.Key {
@@ -94,7 +84,7 @@ func (s *storm) register(ctx context.Context, n int) error {
 	return err
 }
 
-// start registers the first of each zone, and lets the others follow.
+// start registers the first instance of each zone and starts the workers.
 func (s *storm) start(ctx context.Context, rate int64) error {
 	first := min(s.count, len(s.edges))
 	for n := range first {
@@ -104,45 +94,41 @@ func (s *storm) start(ctx context.Context, rate int64) error {
 		}
 		s.registered.Add(1)
 	}
-	// It blows until it is reverted, not until Inject's caller ends ctx.
+	// The storm lasts until it is reverted, whenever the context of Inject ends.
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	began := time.Now()
 	for w := range stormWorkers {
-		var calls []stormInstance
+		var instances []stormInstance
 		for n := w; n < s.count; n += stormWorkers {
 			due := began.Add(time.Duration(int64(n) * int64(time.Second) / rate))
-			calls = append(calls, stormInstance{n: n, due: due, tried: n < first, registered: n < first})
+			instances = append(instances, stormInstance{n: n, due: due, tried: n < first, registered: n < first})
 		}
-		s.workers.Go(func() { s.runWorker(ctx, w, calls) })
+		s.workers.Go(func() { s.runWorker(ctx, w, instances) })
 	}
 	return nil
 }
 
-// stormInstance is the next one about an instance.
+// stormInstance is the state of one instance, with the time of its next call.
 type stormInstance struct {
 	n                 int
 	due               time.Time
 	tried, registered bool
 }
 
-// runWorker is work; the others go on where one worker cannot.
-func (s *storm) runWorker(ctx context.Context, worker int, calls []stormInstance) {
-	err := guard.Do(func() error {
-		s.work(ctx, worker, calls)
-		return nil
-	})
-	if err != nil {
+// runWorker runs work and records a panic. The other workers continue.
+func (s *storm) runWorker(ctx context.Context, worker int, instances []stormInstance) {
+	if err := guard.Do(func() error { s.work(ctx, worker, instances); return nil }); err != nil {
 		s.crashed.CompareAndSwap(nil, &err)
 	}
 }
 
-// work makes the call that is due first, for ever.
-func (s *storm) work(ctx context.Context, worker int, calls []stormInstance) {
-	for len(calls) > 0 {
-		next := &calls[0]
-		for n := range calls {
-			if calls[n].due.Before(next.due) {
-				next = &calls[n]
+// work makes the call that is due next, until ctx ends.
+func (s *storm) work(ctx context.Context, worker int, instances []stormInstance) {
+	for len(instances) > 0 {
+		next := &instances[0]
+		for n := range instances {
+			if instances[n].due.Before(next.due) {
+				next = &instances[n]
 			}
 		}
 		if pause(ctx, time.Until(next.due)) != nil {
@@ -153,36 +139,25 @@ func (s *storm) work(ctx context.Context, worker int, calls []stormInstance) {
 			next.tried = true
 		}
 		var err error
-		if next.registered {
-			_, err = s.edge(next.n).Heartbeat(ctx, s.key(next.n))
-		} else {
-			err = s.register(ctx, next.n)
+		if !next.registered {
+			if err = s.register(ctx, next.n); err == nil {
+				s.registered.Add(1)
+			}
+		} else if _, err = s.edge(next.n).Heartbeat(ctx, s.key(next.n)); err != nil {
+			s.registered.Add(-1) // the edge may have forgotten it, so it registers again
 		}
 		if err != nil {
 			s.firstError.CompareAndSwap(nil, &err)
 		}
-		s.confirm(next, err == nil)
-		next.due = time.Now().Add(s.ttl / 3)
+		next.registered, next.due = err == nil, time.Now().Add(s.ttl/3)
 	}
 }
 
-// confirm notes whether an instance is registered: an edge that forgot it is
-// told again.
-func (s *storm) confirm(c *stormInstance, registered bool) {
-	switch {
-	case registered && !c.registered:
-		s.registered.Add(1)
-	case !registered && c.registered:
-		s.registered.Add(-1)
-	}
-	c.registered = registered
-}
-
-// stormMinPercent is how many of its instances a storm must have registered to be
-// one, in percent: edges may refuse a few, or be slow.
+// stormMinPercent is the share of instances that must be registered for the storm to
+// count as effective. Edges may reject a few, or be slow.
 const stormMinPercent = 90
 
-// effect waits until enough are registered.
+// effect waits until enough instances are registered.
 func (s *storm) effect(ctx context.Context) error {
 	missing := await(ctx, pollInterval, func() error {
 		registered := s.registered.Load()
@@ -190,19 +165,19 @@ func (s *storm) effect(ctx context.Context) error {
 			return nil
 		}
 		err := fmt.Errorf("%d of %d instances were registered", registered, s.count)
-		if refused := s.firstError.Load(); refused != nil {
-			err = fmt.Errorf("%w; the first that was refused: %w", err, *refused)
+		if first := s.firstError.Load(); first != nil {
+			err = fmt.Errorf("%w; first error: %w", err, *first)
 		}
 		return err
 	})
 	if crashed := s.crashed.Load(); crashed != nil {
-		return fmt.Errorf("the storm broke down: %w", *crashed)
+		return fmt.Errorf("a worker of the storm crashed: %w", *crashed)
 	}
 	return missing
 }
 
-// stop ends the storm and deregisters, stormWorkers at a time, what may have
-// been registered; what is left is for its next call.
+// stop ends the storm and deregisters all instances that may be registered. The next
+// call retries those that fail.
 func (s *storm) stop(ctx context.Context) error {
 	if s.cancel != nil {
 		s.cancel()
@@ -219,18 +194,13 @@ func (s *storm) stop(ctx context.Context) error {
 	return errors.Join(failed[:]...)
 }
 
-// clear deregisters what one worker has tried, and returns the first error.
+// clear deregisters one worker's instances and returns the first error.
 func (s *storm) clear(ctx context.Context, worker int) (first error) {
-	var left []int
-	for _, n := range s.tried[worker] {
-		if err := s.deregister(ctx, n); err != nil {
-			left = append(left, n)
-			if first == nil {
-				first = err
-			}
-		}
-	}
-	s.tried[worker] = left
+	s.tried[worker] = slices.DeleteFunc(s.tried[worker], func(n int) bool {
+		err := s.deregister(ctx, n)
+		first = cmp.Or(first, err)
+		return err == nil
+	})
 	return first
 }
 

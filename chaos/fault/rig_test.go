@@ -279,7 +279,7 @@ func create(t testing.TB, spec Spec, target any) Fault {
 	return f
 }
 
-func broken(t testing.TB, f Fault) {
+func injected(t testing.TB, f Fault) {
 	t.Helper()
 	if err := f.Inject(limited(t)); err != nil {
 		t.Fatal(err)

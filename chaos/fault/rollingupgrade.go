@@ -3,66 +3,49 @@ package fault
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"strings"
 	"syscall"
 	"time"
 )
 
-// newRollingUpgrade lets one edge after another end as an operator ends it,
-// starts another version of the program in its place, waits until that is ready,
-// and for spec's delay before the next. Reverted, they are rolled back likewise,
-// the last first.
-func newRollingUpgrade(spec Spec, target any) (Fault, error) {
-	patterns := spec.Parts
-	if len(patterns) == 0 {
-		patterns = []string{"*/edge"}
+// newRollingUpgrade replaces one edge after another with another version of the program:
+// it stops the edge gracefully, starts the new one, waits until that is ready, and
+// pauses for the spec's delay. Reverting rolls them back likewise, in reverse order.
+func newRollingUpgrade(b *builder) *plan {
+	if len(b.Parts) == 0 {
+		b.Parts = []string{"*/edge"}
 	}
-	processes, matched, err := parts(patterns, target)
-	if err != nil {
-		return nil, err
-	}
-	binaries, err := need[Binaries](target, "programs that can be replaced")
-	if err != nil {
-		return nil, err
-	}
-	clients, err := need[Clients](target, "API")
-	if err != nil {
-		return nil, err
-	}
-	if info, err := os.Stat(spec.Binary); err != nil {
-		return nil, fmt.Errorf("binary: %w", err)
+	processes, parts := b.processes(), b.parts()
+	binaries, clients := need[Binaries](b, "replaceable binaries"), need[Clients](b, "API")
+	if info, err := os.Stat(b.Binary); err != nil {
+		b.fail("binary: %w", err)
 	} else if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
-		return nil, fmt.Errorf("binary %s is not a program", spec.Binary)
+		b.fail("binary %s is not a program", b.Binary)
 	}
-	return &plan{name: "upgrade " + list(matched) + " to " + spec.Binary, do: func(ctx context.Context, u *undo) error {
-		for n, part := range matched {
-			up := &upgrade{part: part, down: stoppedParts{processes: processes}, binaries: binaries, clients: clients}
-			if n > 0 {
-				up.rest = spec.Delay
-				if err := pause(ctx, up.rest); err != nil {
-					return err
-				}
-			}
-			u.push("roll "+part+" back", up.back)
-			if err := up.to(ctx, spec.Binary); err != nil {
+	replace := func(ctx context.Context, u *undo, part string) error {
+		up := &upgrade{part: part, down: stoppedParts{processes: processes}, binaries: binaries, clients: clients}
+		if part != parts[0] {
+			up.delay = b.Delay
+			if err := pause(ctx, up.delay); err != nil {
 				return err
 			}
 		}
-		return nil
-	}}, nil
+		u.push("roll back "+part, up.rollBack)
+		return up.to(ctx, b.Binary)
+	}
+	return &plan{name: "upgrade " + list(parts) + " to " + b.Binary, do: injectEach(parts, replace)}
 }
 
-// upgrade is one part on its way to another program.
+// upgrade is the state of one part's upgrade.
 type upgrade struct {
 	part     string
 	down     stoppedParts
 	binaries Binaries
 	clients  Clients
-	rest     time.Duration // between this part and the one before it, either way
-	replaced bool          // it has been ended, and may run the other program
-	returned bool          // it has been started as the target's own again
+	delay    time.Duration // between this part and the previous one, also when rolling back
+	replaced bool          // it was stopped, and may be running the other binary
+	restored bool          // it was restarted with the target's own binary
 }
 
 func (p *upgrade) to(ctx context.Context, binary string) error {
@@ -80,14 +63,14 @@ func (p *upgrade) to(ctx context.Context, binary string) error {
 	return p.ready(ctx)
 }
 
-func (p *upgrade) back(ctx context.Context) error {
+func (p *upgrade) rollBack(ctx context.Context) error {
 	if err := p.binaries.SetBinary(p.part, ""); err != nil {
 		return err
 	}
 	if !p.replaced {
 		return nil
 	}
-	if !p.returned {
+	if !p.restored {
 		if len(p.down.parts) == 0 {
 			err := p.down.stop(ctx, []string{p.part}, syscall.SIGTERM)
 			if errors.Is(err, os.ErrProcessDone) { // the other program has crashed
@@ -100,15 +83,16 @@ func (p *upgrade) back(ctx context.Context) error {
 		if err := p.down.start(ctx); err != nil {
 			return err
 		}
-		p.returned = true
+		p.restored = true
 	}
 	if err := p.ready(ctx); err != nil {
 		return err
 	}
-	return pause(ctx, p.rest)
+	return pause(ctx, p.delay)
 }
 
-// ready waits until an edge says so; other parts are ready when they listen.
+// ready waits until an edge reports that it is ready. Other parts are ready once they
+// listen.
 func (p *upgrade) ready(ctx context.Context) error {
 	zone, ok := strings.CutSuffix(p.part, "/edge")
 	if !ok {
@@ -119,13 +103,5 @@ func (p *upgrade) ready(ctx context.Context) error {
 		return err
 	}
 	defer edge.Close()
-	for {
-		err := edge.Ready(ctx)
-		if err == nil {
-			return nil
-		}
-		if pause(ctx, pollInterval) != nil {
-			return fmt.Errorf("wait for %s to be ready: %w", p.part, err)
-		}
-	}
+	return await(ctx, pollInterval, func() error { return edge.Ready(ctx) })
 }

@@ -2,77 +2,89 @@ package fault
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 )
 
-// emptyTimeout bounds the wait for a cgroup that processes have just left.
-const emptyTimeout = 5 * time.Second
+const (
+	// emptyTimeout limits the wait for a cgroup that processes have just left.
+	emptyTimeout = 5 * time.Second
+	// groupPrefix starts the names of cgroups. The drill's process id follows.
+	groupPrefix = "grayfed-drill-"
+	// cpuPeriod is the scheduler's accounting period in microseconds. It is a tenth of the
+	// default, so that a squeezed process is slow instead of pausing for long.
+	cpuPeriod = 10_000
+	// minQuota is the smallest quota that the kernel accepts, in microseconds.
+	minQuota = 1000
+)
 
-// groupPrefix begins the names of cgroups; the process id of the drill follows.
-const groupPrefix = "grayfed-drill-"
-
-// setting is a file of a cgroup and what is written to it. With a "?" at its
-// end it is written where the kernel has it.
+// setting is a cgroup file and its value. A name that ends in "?" is skipped if the
+// kernel has no such file.
 type setting struct{ file, value string }
 
-// squeeze is a limit by a cgroup of its own for each process.
+// squeeze limits a resource, with one cgroup per process.
 type squeeze struct {
 	controller string
 	v1, v2     []setting
-	proc       string // "" is /proc
+	proc       string // defaults to /proc
 }
 
-// squeezing moves the processes that spec names into cgroups of their own,
-// limited, and back when it is reverted.
-func squeezing(what string, spec *Spec, target any, s *squeeze) (Fault, error) {
-	_, matched, err := parts(spec.Parts, target)
-	if err != nil {
-		return nil, err
+// newCPUSqueeze limits each process to a share of one CPU.
+func newCPUSqueeze(b *builder) *plan {
+	period, quota := strconv.Itoa(cpuPeriod), strconv.Itoa(max(cpuPeriod*b.CPU/100, minQuota))
+	return b.squeeze(fmt.Sprintf("%d%% of a CPU for ", b.CPU), &squeeze{
+		controller: "cpu",
+		v1:         []setting{{"cpu.cfs_period_us", period}, {"cpu.cfs_quota_us", quota}},
+		v2:         []setting{{"cpu.max", quota + " " + period}},
+	})
+}
+
+// newMemorySqueeze limits what processes may allocate from now on: earlier pages stay
+// charged to the previous cgroup. The kernel kills a process that needs more.
+func newMemorySqueeze(b *builder) *plan {
+	amount := strconv.FormatInt(b.Memory, 10)
+	return b.squeeze(amount+" more bytes of memory for ", &squeeze{
+		controller: "memory",
+		v1:         []setting{{"memory.limit_in_bytes", amount}, {"memory.memsw.limit_in_bytes?", amount}},
+		v2:         []setting{{"memory.max", amount}, {"memory.swap.max?", "0"}},
+	})
+}
+
+// squeeze returns a fault that moves each of the spec's processes into a limited cgroup.
+func (b *builder) squeeze(name string, s *squeeze) *plan {
+	parts, pids := b.parts(), need[Pids](b, "processes on this machine")
+	if _, err := s.locate(os.Getpid()); err != nil { // find out before the drill starts
+		b.fail("%w", err)
 	}
-	pids, err := need[Pids](target, "processes on this machine")
-	if err != nil {
-		return nil, err
-	}
-	// Whether there are cgroups is known before anything is broken.
-	if _, err := s.locate(os.Getpid()); err != nil {
-		return nil, err
-	}
-	return &plan{name: what + list(matched), do: func(_ context.Context, u *undo) error {
-		for n, part := range matched {
-			pid, err := pids.Pid(part)
-			if err != nil {
-				return err
-			}
-			if err := s.apply(u, pid, fmt.Sprintf("%s%d-%s-%d", groupPrefix, os.Getpid(), s.controller, n)); err != nil {
-				return fmt.Errorf("squeeze %s: %w", part, err)
-			}
+	return &plan{name: name + list(parts), do: injectEach(parts, func(_ context.Context, u *undo, part string) error {
+		pid, err := pids.Pid(part)
+		if err != nil {
+			return err
 		}
-		return nil
-	}}, nil
+		return s.apply(u, pid, fmt.Sprintf("%s%d-%s-%d", groupPrefix, os.Getpid(), s.controller, slices.Index(parts, part)))
+	})}
 }
 
-// cgroupDirs is where a process's cgroup is, and where one for it may be made.
+// cgroupDirs locates a process in the cgroup hierarchy.
 type cgroupDirs struct {
 	unified bool   // cgroup v2
 	own     string // folder of the cgroup that the process is in
 	parent  string // folder to make the new one in
 }
 
-// locate finds them, or says that there are none to be had.
+// locate returns a process's cgroup and a writable folder for a new one.
 func (s *squeeze) locate(pid int) (*cgroupDirs, error) {
-	proc := s.proc
-	if proc == "" {
-		proc = "/proc"
-	}
+	proc := cmp.Or(s.proc, "/proc")
 	mounts, err := os.ReadFile(filepath.Join(proc, "self", "mountinfo"))
 	if err != nil {
 		return nil, fmt.Errorf("%w: no cgroups: %w", ErrUnsupported, err)
@@ -94,8 +106,8 @@ func (s *squeeze) locate(pid int) (*cgroupDirs, error) {
 	return h, nil
 }
 
-// find prefers v1, where a controller is that is not in v2. Lines of
-// cgroup(7), "id:controllers:path", and of mountinfo, proc_pid_mountinfo(5).
+// find picks the hierarchy that has the controller, v1 first. mounts has the format of
+// proc_pid_mountinfo(5); memberships has lines "id:controllers:path", see cgroups(7).
 func (s *squeeze) find(mounts, memberships string) (*cgroupDirs, error) {
 	for line := range strings.Lines(memberships) {
 		fields := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
@@ -112,7 +124,7 @@ func (s *squeeze) find(mounts, memberships string) (*cgroupDirs, error) {
 		}
 		below, err := filepath.Rel(root, fields[2])
 		if err != nil || below == ".." || strings.HasPrefix(below, "../") {
-			continue // its cgroup is not to be seen from here
+			continue // the cgroup is outside of the mounted part
 		}
 		h := &cgroupDirs{unified: unified, own: filepath.Join(point, below)}
 		h.parent = h.own
@@ -132,7 +144,7 @@ func (s *squeeze) find(mounts, memberships string) (*cgroupDirs, error) {
 	return nil, fmt.Errorf("%w: no cgroup controller %s here", ErrUnsupported, s.controller)
 }
 
-// mount returns what of the hierarchy is mounted, and where.
+// mount returns which part of the hierarchy is mounted, and where.
 func (s *squeeze) mount(mounts string, unified bool) (root, point string) {
 	for line := range strings.Lines(mounts) {
 		before, after, ok := strings.Cut(strings.TrimSpace(line), " - ")
@@ -148,12 +160,7 @@ func (s *squeeze) mount(mounts string, unified bool) (root, point string) {
 }
 
 func hasWord(text, separator, word string) bool {
-	for found := range strings.SplitSeq(strings.TrimSpace(text), separator) {
-		if found == word {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(strings.Split(strings.TrimSpace(text), separator), word)
 }
 
 // apply makes the cgroup, sets its limits and moves the process into it.
@@ -164,9 +171,9 @@ func (s *squeeze) apply(u *undo, pid int, name string) error {
 	}
 	settings := s.v1
 	if h.unified {
-		// A process is in one cgroup of v2: a second squeeze would end the first.
+		// In v2 a process has only one cgroup, so a second squeeze would end the first.
 		if strings.HasPrefix(filepath.Base(h.own), groupPrefix) {
-			return fmt.Errorf("%w: process %d is squeezed already, which cgroup v2 can do once", ErrUnsupported, pid)
+			return fmt.Errorf("%w: process %d is already squeezed, and cgroup v2 allows only one squeeze per process", ErrUnsupported, pid)
 		}
 		settings = s.v2
 		if err := s.enable(u, h.parent); err != nil {
@@ -193,13 +200,10 @@ func (s *squeeze) apply(u *undo, pid int, name string) error {
 	return nil
 }
 
-// sweep removes the cgroups of drills that were killed before they could revert.
-// One that has processes in it stays: the kernel sees to that.
+// sweep removes the cgroups of drills that were killed before they could revert. The
+// kernel keeps any that still has processes.
 func sweep(parent string) {
-	entries, err := os.ReadDir(parent)
-	if err != nil {
-		return // what is wrong shows when a cgroup is made here
-	}
+	entries, _ := os.ReadDir(parent) // creating the new cgroup will report any problem
 	for _, entry := range entries {
 		rest, ours := strings.CutPrefix(entry.Name(), groupPrefix)
 		owner, _, _ := strings.Cut(rest, "-")
@@ -210,7 +214,7 @@ func sweep(parent string) {
 	}
 }
 
-// enable lets the children of a v2 cgroup have the controller.
+// enable makes the controller available to the children of a v2 cgroup.
 func (s *squeeze) enable(u *undo, parent string) error {
 	control := filepath.Join(parent, "cgroup.subtree_control")
 	enabled, err := os.ReadFile(control)
@@ -227,7 +231,7 @@ func (s *squeeze) enable(u *undo, parent string) error {
 	return nil
 }
 
-// moveAll empties a cgroup: of the process and of what it has forked since.
+// moveAll moves all processes to another cgroup, including those forked in the meantime.
 func moveAll(from, to string) error {
 	for range 100 {
 		members, err := os.ReadFile(filepath.Join(from, "cgroup.procs"))
@@ -243,10 +247,10 @@ func moveAll(from, to string) error {
 			}
 		}
 	}
-	return errors.New("it does not become empty")
+	return errors.New("the cgroup still has processes")
 }
 
-// removeGroup waits for processes that are ending.
+// removeGroup removes a cgroup, waiting for processes that are exiting.
 func removeGroup(ctx context.Context, group string) error {
 	ctx, cancel := context.WithTimeout(ctx, emptyTimeout)
 	defer cancel()
@@ -261,7 +265,7 @@ func removeGroup(ctx context.Context, group string) error {
 	}
 }
 
-// writeFile writes to a file that the kernel has made: it makes none.
+// writeFile writes to an existing file.
 func writeFile(path, text string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {

@@ -67,7 +67,7 @@ func TestSqueeze(t *testing.T) {
 			if found := leftovers(t, s); len(found) > 0 {
 				t.Fatalf("before: %v", found)
 			}
-			broken(t, f)
+			injected(t, f)
 			groups := leftovers(t, s)
 			if len(groups) != 2 {
 				t.Fatalf("cgroups %v, want two", groups)
@@ -104,7 +104,7 @@ func TestSqueeze(t *testing.T) {
 				}
 			}
 
-			broken(t, f)
+			injected(t, f)
 			if err := m.parts["az1/edge"].command.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}
@@ -122,7 +122,7 @@ func TestSqueeze(t *testing.T) {
 func TestSqueezeKills(t *testing.T) {
 	m := newMachine(t, "az1/edge", "az2/edge")
 	f := create(t, Spec{Kind: "memory-squeeze", Parts: []string{"az1/edge"}, Memory: 8 << 20}, m)
-	broken(t, f)
+	injected(t, f)
 	for _, part := range m.names {
 		m.get(part, "/grow")
 	}
@@ -161,7 +161,7 @@ func TestSqueezeSweeps(t *testing.T) {
 		t.Cleanup(func() { _ = os.Remove(group(p)) })
 	}
 	f := create(t, Spec{Kind: "cpu-squeeze", Parts: []string{"az1/edge"}, CPU: 50}, m)
-	broken(t, f)
+	injected(t, f)
 	if _, err := os.Stat(group(dead)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the dead one's: %v", err)
 	}

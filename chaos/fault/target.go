@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -12,26 +13,24 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// What a target may be able to do. Each fault asks for what it needs only.
+// The capabilities that a target may have. Each fault requires only those it uses.
 type (
-	// Processes are the target's parts: "az1/edge", "az1/user-service v1".
+	// Processes controls the target's parts, such as "az1/edge" or "az1/user-service v1".
 	Processes interface {
 		Parts() []string
-		// Signal wraps os.ErrProcessDone when the part has ended, also for
-		// signal 0, which only asks.
+		// Signal wraps os.ErrProcessDone if the part has exited. Signal 0 only checks that.
 		Signal(part string, signal syscall.Signal) error
-		// Start starts a part that has ended, and returns when it listens. When
-		// ctx ends before that, the part does not run. It is called for several
-		// parts at once.
+		// Start restarts a part and waits until it listens. If ctx ends first, the part is left
+		// stopped. It is called concurrently for different parts.
 		Start(ctx context.Context, part string) error
 	}
-	// Links are between nodes, one way each.
+	// Links drops packets between nodes, one direction per call.
 	Links interface {
 		Nodes() []string
 		Block(from, to string, on bool) error
 		Lose(from, to string, percent int) error
 	}
-	// Shaper delays a link, and bounds it in bytes/s; 0, 0 ends it.
+	// Shaper delays a link and limits its bandwidth. Zero values restore it.
 	Shaper interface {
 		Slow(from, to string, delay time.Duration, bytesPerSecond int64) error
 	}
@@ -39,8 +38,8 @@ type (
 	Ports interface {
 		BlockPort(from, to string, port int, on bool) error
 	}
-	// LinkChecker asks the network itself whether a link is as it was told to be:
-	// nil, or what is missing. A link that was told nothing is an error.
+	// LinkChecker asks the network itself whether a link is impaired as requested. It also
+	// returns an error for a link with no requested impairment.
 	LinkChecker interface {
 		Impaired(ctx context.Context, from, to string) error
 	}
@@ -56,16 +55,15 @@ type (
 	Documents interface {
 		Documents(zone string) string
 	}
-	// Certificates gives the edge of a zone another one for its TLS listener.
+	// Certificates replaces the certificate of the TLS listener of a zone's edge.
 	Certificates interface {
 		IssueCertificate(zone string, notBefore, notAfter time.Time) error
 	}
-	// Clocks knows the file that sets a zone's clock off; "" for none.
+	// Clocks knows the file that shifts a zone's clock; "" for none.
 	Clocks interface {
 		ClockFile(zone string) string
 	}
-	// Instances lets an instance fail percent of its requests and be slow; 0, 0
-	// ends it.
+	// Instances makes an instance fail or delay requests. Zero values restore it.
 	Instances interface {
 		Behave(ctx context.Context, part string, errorPercent int, delay time.Duration) error
 	}
@@ -73,62 +71,83 @@ type (
 	Binaries interface {
 		SetBinary(part, path string) error
 	}
-	// Clients speak to the API of a zone's edge.
+	// Clients connects to the API of a zone's edge.
 	Clients interface {
 		Client(zone string) (*api.Client, error)
 	}
 )
 
-// need is the target as the fault needs it.
-func need[T any](target any, what string) (T, error) {
-	able, ok := target.(T)
-	if !ok {
-		return able, fmt.Errorf("%w: it has no %s", ErrUnsupported, what)
-	}
-	return able, nil
+// builder resolves a spec against a target. It keeps the first error, so constructors need
+// not check each step: after an error nothing matches, and New discards the plan.
+type builder struct {
+	Spec
+	target any
+	err    error
 }
 
-// match returns the names that any pattern matches, in the order of names. A
-// pattern that matches none is an error.
-func match(what string, patterns, names []string) ([]string, error) {
-	if len(names) == 0 {
-		return nil, fmt.Errorf("%w: it has no %s", ErrUnsupported, what)
+func (b *builder) fail(format string, args ...any) {
+	b.err = cmp.Or(b.err, fmt.Errorf(format, args...))
+}
+
+// need returns a capability of the target, or fails and returns nil.
+func need[T any](b *builder, what string) T {
+	capability, ok := b.target.(T)
+	if !ok {
+		b.fail("%w: it has no %s", ErrUnsupported, what)
 	}
-	wanted := make([]bool, len(names))
+	return capability
+}
+
+// match returns the names that match any pattern, in their order. Every pattern must match.
+func (b *builder) match(what string, patterns, names []string) []string {
+	if len(names) == 0 {
+		b.fail("%w: it has no %s", ErrUnsupported, what)
+	}
+	wanted := make(map[string]bool)
 	for _, pattern := range patterns {
 		found := false
-		for n, name := range names {
-			ok, err := path.Match(pattern, name)
-			if err != nil {
-				return nil, fmt.Errorf("%s: pattern %q: %w", what, pattern, err)
+		for _, name := range names {
+			if ok, err := path.Match(pattern, name); err != nil {
+				b.fail("%s: pattern %q: %w", what, pattern, err)
+			} else if ok {
+				wanted[name], found = true, true
 			}
-			wanted[n] = wanted[n] || ok
-			found = found || ok
 		}
 		if !found {
-			return nil, fmt.Errorf("%s: %q matches none of %s", what, pattern, strings.Join(names, ", "))
+			b.fail("%s: %q matches none of %s", what, pattern, list(names))
 		}
 	}
-	var matched []string
-	for n, name := range names {
-		if wanted[n] {
-			matched = append(matched, name)
-		}
-	}
-	return matched, nil
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return b.err != nil || !wanted[name] })
 }
 
-// zones are those named, each of which has an edge in target; "*" is all.
-func zones(named []string, target any) ([]string, error) {
-	processes, err := need[Processes](target, "processes")
-	if err != nil {
-		return nil, err
+func (b *builder) processes() Processes { return need[Processes](b, "processes") }
+
+func (b *builder) allParts() []string {
+	if processes := b.processes(); processes != nil {
+		return processes.Parts()
 	}
-	var known []string
-	for _, part := range processes.Parts() {
-		if zone, ok := strings.CutSuffix(part, "/edge"); ok {
-			known = append(known, zone)
-		}
-	}
-	return match("zones", named, slices.Compact(known))
+	return nil
 }
+
+// parts returns the parts that the spec names.
+func (b *builder) parts() []string { return b.match("parts", b.Parts, b.allParts()) }
+
+// partsNamed returns the parts called name or "ZONE/name". There must be one.
+func (b *builder) partsNamed(name string) []string {
+	parts := slices.DeleteFunc(slices.Clone(b.allParts()), func(part string) bool { return path.Base(part) != name })
+	if len(parts) == 0 {
+		b.fail("%w: it has no %s", ErrUnsupported, name)
+	}
+	return parts
+}
+
+// zones returns the zones that the spec names, among those that have an edge.
+func (b *builder) zones() []string {
+	var known []string
+	for _, part := range b.partsNamed("edge") {
+		known = append(known, path.Dir(part))
+	}
+	return b.match("zones", b.Zones, known)
+}
+
+func list(names []string) string { return strings.Join(names, ", ") }
