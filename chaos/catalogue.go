@@ -11,7 +11,7 @@ import (
 //go:embed catalogue/*.yaml
 var catalogue embed.FS
 
-// Catalogue returns the drills that come with the program, by name.
+// Catalogue returns the built-in drills, sorted by name.
 func Catalogue() ([]*Drill, error) {
 	entries, err := catalogue.ReadDir("catalogue")
 	if err != nil {
@@ -34,8 +34,8 @@ func Catalogue() ([]*Drill, error) {
 	return drills, nil
 }
 
-// Find returns the drill of that name in the catalogue, or, when name ends in
-// .yaml or .yml, the one in that file.
+// Find returns a drill of the catalogue. If name ends in .yaml or .yml, it reads that
+// file.
 func Find(name string) (*Drill, error) {
 	if ext := path.Ext(name); ext == ".yaml" || ext == ".yml" {
 		return ReadDrill(name)
@@ -51,5 +51,5 @@ func Find(name string) (*Drill, error) {
 		}
 		names[i] = d.Name
 	}
-	return nil, fmt.Errorf("no drill is named %q; there are %s, and files that end in .yaml", name, strings.Join(names, ", "))
+	return nil, fmt.Errorf("no drill is named %q; use a .yaml file or one of %s", name, strings.Join(names, ", "))
 }

@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -11,101 +12,67 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strings"
+	"slices"
 	"syscall"
 	"time"
 )
 
-// Headers and body of what the load sends.
 const (
-	tagHeader = "x-release-tag"
 	postBody  = `{"name":"drill"}`
+	maxReason = 200 // bytes kept of the reason for a failure
 )
 
 // client sends requests to the edges of a target.
 type client struct {
-	request  *Request
+	target   *Target
 	timeout  time.Duration
-	pools    []*connPool // by edge
-	tlsPools []*connPool // by edge; nil where it has no TLS listener
-	texts    map[requestKind][]byte
-	zones    map[string]int
-	dns      *resolvers // nil: the target has no DNS
+	pools    []*connPool    // by edge
+	tlsPools []*connPool    // by edge; nil for an edge without a TLS listener
+	requests map[job][]byte // encoded in advance
+	dns      *resolvers     // nil if the target has no DNS
 }
 
-var _ closingSender = (*client)(nil)
+var _ sender = (*client)(nil)
 
-// requestKind is what the bytes of a request depend on.
-type requestKind struct {
-	edge  int
-	tls   bool
-	class class
-	post  bool
-}
-
-func newClient(l *Load, t *Target) (*client, error) {
-	c := &client{
-		request: &t.Request, timeout: l.Timeout,
-		texts: make(map[requestKind][]byte), zones: make(map[string]int),
-	}
-	for n, e := range t.Edges {
-		c.zones[e.Zone] = n
-		plain, err := newConnPool(e.Data, t.Roots, l.Reconnect)
-		if err != nil {
-			return nil, err
+func newClient(l *Load, t *Target) (c *client, err error) {
+	c = &client{target: t, timeout: l.Timeout, requests: make(map[job][]byte)}
+	open := func(edge int, tls bool, address string) *connPool {
+		if address == "" {
+			return nil
 		}
-		var secure *connPool
-		if e.TLS != "" {
-			if secure, err = newConnPool(e.TLS, t.Roots, l.Reconnect); err != nil {
-				return nil, err
-			}
+		u, invalid := url.Parse(address)
+		if err = cmp.Or(err, invalid); err != nil {
+			return nil
 		}
-		c.pools, c.tlsPools = append(c.pools, plain), append(c.tlsPools, secure)
+		pool := newConnPool(u, t.Roots, l.Reconnect)
 		for class := range class(classCount) {
 			for _, post := range []bool{false, true} {
-				c.texts[requestKind{n, false, class, post}] = c.text(plain.address, class, post)
-				if secure != nil {
-					c.texts[requestKind{n, true, class, post}] = c.text(secure.address, class, post)
-				}
+				c.requests[job{edge, tls, class, post}] = t.Request.encode(pool.address, class, post)
 			}
 		}
+		return pool
 	}
-	if len(t.DNS.Servers) > 0 {
-		resolvers, err := newResolvers(t)
-		if err != nil {
-			return nil, err
-		}
-		c.dns = resolvers
+	for n, e := range t.Edges {
+		c.pools, c.tlsPools = append(c.pools, open(n, false, e.Data)), append(c.tlsPools, open(n, true, e.TLS))
 	}
-	return c, nil
+	if err == nil && t.hasDNS() {
+		c.dns, err = newResolvers(t)
+	}
+	return c, err
 }
 
-// text is the bytes of a request.
-func (c *client) text(address string, class class, post bool) []byte {
-	method, body := http.MethodGet, ""
-	if post {
-		method, body = http.MethodPost, postBody
-	}
-	var b strings.Builder
-	host := c.request.Host
-	if host == "" {
-		host = address
-	}
-	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: %s\r\n", method, c.request.Path, host)
-	switch class {
-	case untagged:
-	case permissive:
-		fmt.Fprintf(&b, "%s: %s\r\n", tagHeader, c.request.Permissive.Tag)
-	case strict:
-		fmt.Fprintf(&b, "%s: %s\r\n", tagHeader, c.request.Strict.Tag)
+// encode returns the bytes of a request to address.
+func (r *Request) encode(address string, class class, post bool) []byte {
+	head := fmt.Sprintf("%s HTTP/1.1\r\nHost: %s\r\n", r.Path, cmp.Or(r.Host, address))
+	if class != untagged {
+		head += "x-release-tag: " + r.release(class).Tag + "\r\n"
 	}
 	if post {
-		fmt.Fprintf(&b, "Content-Type: application/json\r\nContent-Length: %d\r\n", len(body))
+		return fmt.Appendf(nil, "POST %sContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", head, len(postBody), postBody)
 	}
-	return []byte(b.String() + "\r\n" + body)
+	return []byte("GET " + head + "\r\n")
 }
 
-// send implements sender.
 func (c *client) send(ctx context.Context, j job, o *outcome) {
 	if o.byDNS() {
 		begun := time.Now()
@@ -117,11 +84,11 @@ func (c *client) send(ctx context.Context, j job, o *outcome) {
 		}
 		o.entry = edge
 	}
-	d := c.pools[o.entry]
+	pool := c.pools[o.entry]
 	if j.tls {
-		d = c.tlsPools[o.entry]
+		pool = c.tlsPools[o.entry]
 	}
-	answer, err := d.roundTrip(ctx, c.texts[requestKind{o.entry, j.tls, j.class, j.post}], !j.post, c.timeout)
+	answer, err := pool.roundTrip(ctx, c.requests[job{o.entry, j.tls, j.class, j.post}], !j.post, c.timeout)
 	if err != nil {
 		o.fail(describeError(err))
 		return
@@ -130,43 +97,40 @@ func (c *client) send(ctx context.Context, j job, o *outcome) {
 		o.fail(describeStatus(&answer))
 		return
 	}
-	version, zone := c.who(&answer)
+	version, zone := c.target.Request.responder(&answer)
 	if version == "" {
-		o.fail("an answer that names no version")
+		o.fail("response without a version")
 		return
 	}
-	if n, known := c.zones[zone]; known {
-		o.zone = n
-	}
-	o.answeredBy(version, c.request)
+	o.zone = c.target.zone(zone)
+	o.answeredBy(version, &c.target.Request)
 }
 
-func (c *client) who(answer *response) (version, zone string) {
+// responder returns the version and zone of the instance that answered.
+func (r *Request) responder(answer *response) (version, zone string) {
 	var body struct{ Version, Zone string }
-	if c.request.VersionHeader == "" || c.request.ZoneHeader == "" {
-		// What is not JSON names nobody.
-		_ = json.Unmarshal(answer.body, &body)
+	if r.VersionHeader == "" || r.ZoneHeader == "" {
+		_ = json.Unmarshal(answer.body, &body) // invalid JSON leaves both empty
 	}
-	if c.request.VersionHeader != "" {
-		body.Version = answer.header.Get(c.request.VersionHeader)
+	if r.VersionHeader != "" {
+		body.Version = answer.header.Get(r.VersionHeader)
 	}
-	if c.request.ZoneHeader != "" {
-		body.Zone = answer.header.Get(c.request.ZoneHeader)
+	if r.ZoneHeader != "" {
+		body.Zone = answer.header.Get(r.ZoneHeader)
 	}
 	return body.Version, body.Zone
 }
 
 func (c *client) close() {
-	for n := range c.pools {
-		c.pools[n].close()
-		if c.tlsPools[n] != nil {
-			c.tlsPools[n].close()
+	for _, pool := range slices.Concat(c.pools, c.tlsPools) {
+		if pool != nil {
+			pool.close()
 		}
 	}
 }
 
-// describeStatus is an answer that is none, as an edge explains it, without what
-// differs from request to request.
+// describeStatus summarizes an error response, without details that vary between
+// requests.
 func describeStatus(answer *response) string {
 	var problem struct{ Detail, Reason string }
 	text := fmt.Sprintf("answered %d", answer.status)
@@ -176,14 +140,13 @@ func describeStatus(answer *response) string {
 			text += " (" + problem.Reason + ")"
 		}
 	}
-	return text[:min(len(text), 200)]
+	return text[:min(len(text), maxReason)]
 }
 
-// describeError is a failure of the network without what differs from request to
-// request.
+// describeError summarizes a network error, without details that vary between requests.
 func describeError(err error) string {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-		return "TLS handshake: the certificate has expired" // without the moment
+		return "TLS handshake: the certificate has expired" // without the current time
 	}
 	dialed := ""
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
@@ -199,18 +162,15 @@ func describeError(err error) string {
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
 		return dialed + "no route"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
-		return dialed + "no answer in time"
+		return dialed + "timeout"
 	case errors.Is(err, context.Canceled):
-		return dialed + "cut short by the drill's end"
+		return dialed + "interrupted by the end of the drill"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return dialed + "connection closed before the answer"
-	}
-	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		err = wrapped.Err
 	}
 	text := err.Error()
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		text = op.Op + ": " + op.Err.Error()
 	}
-	return text[:min(len(text), 200)]
+	return text[:min(len(text), maxReason)]
 }

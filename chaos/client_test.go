@@ -54,8 +54,8 @@ func TestClientTellsAnswers(t *testing.T) {
 		{"an instance", func(w http.ResponseWriter) { _, _ = io.WriteString(w, mine) }, "", "", 1},
 		{"of a zone that is none", func(w http.ResponseWriter) { _, _ = io.WriteString(w, `{"version":"v1","zone":"az9"}`) }, "", "", -1},
 		{"another version", func(w http.ResponseWriter) { _, _ = io.WriteString(w, `{"version":"v2-beta"}`) }, "", "answered by version v2-beta instead of v1", -1},
-		{"no version", func(w http.ResponseWriter) { _, _ = io.WriteString(w, `{"zone":"az1"}`) }, "an answer that names no version", "", -1},
-		{"no JSON", func(w http.ResponseWriter) { _, _ = io.WriteString(w, "<html>") }, "an answer that names no version", "", -1},
+		{"no version", func(w http.ResponseWriter) { _, _ = io.WriteString(w, `{"zone":"az1"}`) }, "response without a version", "", -1},
+		{"no JSON", func(w http.ResponseWriter) { _, _ = io.WriteString(w, "<html>") }, "response without a version", "", -1},
 		{"well but not OK", func(w http.ResponseWriter) { w.WriteHeader(http.StatusCreated); _, _ = io.WriteString(w, mine) }, "answered 201", "", -1},
 		{"a refusal", func(w http.ResponseWriter) {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -126,7 +126,7 @@ func TestClientBoundsItsWait(t *testing.T) {
 	c.pools[0].put(w)
 	begun := time.Now()
 	o := askOnce(t, c, job{})
-	if o.failure != "no answer in time" || time.Since(begun) < 150*time.Millisecond {
+	if o.failure != "timeout" || time.Since(begun) < 150*time.Millisecond {
 		t.Errorf("after %s: %q", time.Since(begun), o.failure)
 	}
 }

@@ -5,11 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -18,17 +17,17 @@ import (
 )
 
 const (
-	// maxOutput is how much of the end of a command's output its error has.
+	// maxOutput is how many bytes of a command's output its error includes.
 	maxOutput = 1000
-	// outputDelay is how long the output of a program that has ended is read on:
-	// a child that it left behind may have it open for ever.
+	// outputDelay limits reading after a command has exited. A child that it left running
+	// may keep the output open forever.
 	outputDelay = time.Second
-	// injectGrace is how long a program that breaks may go on when its run ends:
-	// what it has begun elsewhere may outlive it, and come after the reverting.
+	// injectGrace is how long an inject command may continue after its run ends. If it were
+	// killed at once, what it started on another machine could take effect after the revert.
 	injectGrace = 10 * time.Second
 )
 
-// commands break and revert a real deployment.
+// commands injects and reverts faults in a real deployment.
 type commands struct {
 	dir    string // where they run
 	byKind map[string]command
@@ -43,23 +42,26 @@ func (c commands) Command(spec fault.Spec) (fault.Fault, bool) {
 		return nil, false
 	}
 	own.Timeout = cmp.Or(own.Timeout, defaultCommandTimeout)
-	return &commandFault{command: own, dir: c.dir, environment: environment(&spec), what: describe(&spec), grace: injectGrace}, true
+	name := strings.TrimSpace(spec.Kind + " " + strings.Join(slices.Concat(spec.Parts, spec.From, spec.Zones), ", "))
+	if len(spec.To) > 0 {
+		name += " to " + strings.Join(spec.To, ", ")
+	}
+	return &commandFault{command: own, dir: c.dir, environment: spec.Environment(), name: name, grace: injectGrace}, true
 }
 
-// commandFault is a fault that programs of the operator do.
+// commandFault is a fault that the operator's commands implement.
 type commandFault struct {
 	command     command
 	dir         string
 	environment []string
-	what        string
+	name        string
 	grace       time.Duration
 	begun       bool // there may be something to revert
 }
 
 var _ fault.Fault = (*commandFault)(nil)
 
-// Inject implements fault.Fault. Its program may end by itself for a while after
-// ctx has.
+// Inject implements fault.Fault. After ctx ends, the command gets a grace period.
 func (f *commandFault) Inject(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -68,58 +70,56 @@ func (f *commandFault) Inject(ctx context.Context) error {
 	running, kill := context.WithCancel(context.WithoutCancel(ctx))
 	defer kill()
 	stop := context.AfterFunc(ctx, func() {
-		select {
-		case <-running.Done():
-		case <-time.After(f.grace):
-			kill()
-		}
+		sleep(running, f.grace)
+		kill()
 	})
 	defer stop()
 	return f.run(running, f.command.Inject)
 }
 
-// Revert implements fault.Fault. Its program has its own time and no other: one
-// that is cut short may leave a deployment broken.
+// Revert implements fault.Fault. Only the command's own timeout applies, because
+// interrupting it could leave the deployment broken.
 func (f *commandFault) Revert(ctx context.Context) error {
 	if !f.begun {
 		return nil
 	}
-	if err := f.run(context.WithoutCancel(ctx), f.command.Revert); err != nil {
-		return err
-	}
-	f.begun = false
-	return nil
+	err := f.run(context.WithoutCancel(ctx), f.command.Revert)
+	f.begun = err != nil
+	return err
 }
 
 // String implements fault.Fault.
-func (f *commandFault) String() string { return f.what }
+func (f *commandFault) String() string { return f.name }
 
-// run runs a program to its end. It is killed with its children when its time
-// is over; a child that it leaves behind after its end may go on. It needs
-// nothing of the disk, which may be what is broken.
+// run runs a command. At the timeout it kills the command and its children; children
+// that outlive a normal exit keep running. It writes no files, since the fault may be a
+// full disk.
 func (f *commandFault) run(ctx context.Context, argv []string) error {
 	limited, cancel := context.WithTimeout(ctx, f.command.Timeout)
 	defer cancel()
 	program := exec.CommandContext(limited, argv[0], argv[1:]...)
 	program.Dir = f.dir
 	program.Env = append(os.Environ(), f.environment...)
-	output := new(tail)
+	output := &Tail{Max: maxOutput}
 	program.Stdout, program.Stderr = output, output
 	program.WaitDelay = outputDelay
-	// A group of its own: Ctrl-C is the drill's to hear.
+	// A separate process group, so that Ctrl-C reaches only the drill.
 	program.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	program.Cancel = func() error { return syscall.Kill(-program.Process.Pid, syscall.SIGKILL) }
 	failed := program.Run()
-	if failed == nil || errors.Is(failed, exec.ErrWaitDelay) { // the latter: it ended well, and left a child behind
+	if failed == nil || errors.Is(failed, exec.ErrWaitDelay) { // ErrWaitDelay: it succeeded and left a child running
 		return nil
 	}
 	if ctx.Err() == nil && limited.Err() != nil {
-		failed = fmt.Errorf("not done within %s", f.command.Timeout)
+		failed = fmt.Errorf("timed out after %s", f.command.Timeout)
 	}
-	return fmt.Errorf("%s: %w%s", f.line(argv), failed, output)
+	if text := strings.TrimSpace(output.String()); text != "" {
+		failed = fmt.Errorf("%w: %s", failed, text)
+	}
+	return fmt.Errorf("%s: %w", f.line(argv), failed)
 }
 
-// line is what an operator would type to run it by hand.
+// line returns the shell line that runs the command by hand.
 func (f *commandFault) line(argv []string) string {
 	words := make([]string, 0, 3+len(f.environment)+len(argv))
 	if f.dir != "" {
@@ -135,7 +135,7 @@ func (f *commandFault) line(argv []string) string {
 	return strings.Join(words, " ")
 }
 
-// quoted is a word as any shell reads it, on one line as verdicts are.
+// quoted quotes a word for a POSIX shell. The result has one line, as verdicts do.
 func quoted(word string) string {
 	if lines := strings.Split(word, "\n"); len(lines) > 1 {
 		for i := range lines {
@@ -143,82 +143,23 @@ func quoted(word string) string {
 		}
 		return `"$(printf '%s\n' ` + strings.Join(lines, " ") + `)"`
 	}
-	safe := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_./:=,@%+", r)
-	}
-	if word != "" && strings.IndexFunc(word, func(r rune) bool { return !safe(r) }) < 0 {
+	if regexp.MustCompile(`^[\w./:=,@%+-]+$`).MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
 
-// tail is the end of a command's output.
-type tail struct{ kept []byte }
-
-var _ io.Writer = (*tail)(nil)
+// Tail keeps the last Max bytes written to it. It is not safe for concurrent use.
+type Tail struct {
+	Max  int
+	kept []byte
+}
 
 // Write implements io.Writer.
-func (t *tail) Write(text []byte) (int, error) {
-	t.kept = append(t.kept, text[max(0, len(text)-maxOutput):]...)
-	t.kept = t.kept[max(0, len(t.kept)-maxOutput):]
+func (t *Tail) Write(text []byte) (int, error) {
+	t.kept = append(t.kept, text...)
+	t.kept = t.kept[max(0, len(t.kept)-t.Max):]
 	return len(text), nil
 }
 
-// String is what an error has of it.
-func (t *tail) String() string {
-	text := strings.TrimSpace(string(t.kept))
-	if text == "" {
-		return ""
-	}
-	return ": " + text
-}
-
-// environment has what a spec says; what it leaves out is not set.
-func environment(s *fault.Spec) []string {
-	var list []string
-	add := func(name, value string) {
-		if value != "" {
-			list = append(list, "GRAYFED_FAULT_"+name+"="+value)
-		}
-	}
-	number := func(name string, n int64) {
-		if n != 0 {
-			add(name, strconv.FormatInt(n, 10))
-		}
-	}
-	span := func(name string, d time.Duration) {
-		if d != 0 {
-			add(name, d.String())
-		}
-	}
-	add("KIND", s.Kind)
-	add("PARTS", strings.Join(s.Parts, "\n"))
-	add("FROM", strings.Join(s.From, "\n"))
-	add("TO", strings.Join(s.To, "\n"))
-	if s.Client {
-		add("CLIENT", "1")
-	}
-	add("ZONES", strings.Join(s.Zones, "\n"))
-	number("PERCENT", int64(s.Percent))
-	span("DELAY", s.Delay)
-	number("RATE", s.Rate)
-	span("JUMP", s.Jump)
-	number("COUNT", int64(s.Count))
-	number("MEMORY", s.Memory)
-	number("CPU", int64(s.CPU))
-	number("PORT", int64(s.Port))
-	add("BINARY", s.Binary)
-	number("SEED", s.Seed)
-	add("FLAW", s.Flaw)
-	return list
-}
-
-// describe is a spec in a few words.
-func describe(s *fault.Spec) string {
-	where := slices.Concat(s.Parts, s.From, s.Zones)
-	text := strings.TrimSpace(s.Kind + " " + strings.Join(where, ", "))
-	if len(s.To) > 0 {
-		text += " to " + strings.Join(s.To, ", ")
-	}
-	return text
-}
+func (t *Tail) String() string { return string(t.kept) }

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -14,144 +15,123 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/grayfed/grayfed/edge/socket"
 )
 
 const (
-	// connectTimeout bounds one connection, TLS included.
+	// connectTimeout limits connecting, including the TLS handshake.
 	connectTimeout = time.Second
 	// maxBody bounds a response's body, in bytes.
 	maxBody = 64 << 10
 )
 
-// connPool is one address that requests enter by, with its idle connections.
+// connPool holds the idle connections to one data listener.
 type connPool struct {
 	address        string // host:port
 	tls            *tls.Config
 	reconnect      int
-	connectTimeout time.Duration // for connecting
+	connectTimeout time.Duration
 
 	mu   sync.Mutex
-	idle []*clientConn // the last used last
+	idle []*clientConn // most recently used last
 }
 
-// newConnPool is of the data listener of a URL.
-func newConnPool(text string, roots *x509.CertPool, reconnect int) (*connPool, error) {
-	u, err := url.Parse(text)
-	if err != nil {
-		return nil, fmt.Errorf("URL of a data listener: %w", err)
-	}
-	d := &connPool{address: u.Host, reconnect: reconnect, connectTimeout: connectTimeout}
+func newConnPool(u *url.URL, roots *x509.CertPool, reconnect int) *connPool {
+	p := &connPool{reconnect: reconnect, connectTimeout: connectTimeout}
 	port := "80"
 	if u.Scheme == "https" {
 		port = "443"
-		d.tls = &tls.Config{RootCAs: roots, ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
+		p.tls = &tls.Config{RootCAs: roots, ServerName: u.Hostname(), MinVersion: tls.VersionTLS12}
 	}
-	if u.Port() == "" {
-		d.address = net.JoinHostPort(u.Hostname(), port)
-	}
-	return d, nil
+	p.address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+	return p
 }
 
-// response is an answer with its body read.
+// response is a response that has been read completely.
 type response struct {
 	status int
 	header http.Header
 	body   []byte
 }
 
-// roundTrip sends a whole request and reads its response within timeout. It uses an
-// idle connection if the edge has not closed it. An idempotent request whose
-// idle connection breaks before a byte of the response is sent once more, on a
-// new one, as clients do (RFC 9112, 9.3.1); nothing else is sent twice.
-func (d *connPool) roundTrip(ctx context.Context, request []byte, idempotent bool, timeout time.Duration) (response, error) {
+// roundTrip sends a request and reads its response within timeout. If a reused
+// connection fails before the first byte of the response, an idempotent request is
+// retried once on a new connection, as clients do (RFC 9112, 9.3.1). Nothing else is
+// retried.
+func (p *connPool) roundTrip(ctx context.Context, request []byte, idempotent bool, timeout time.Duration) (response, error) {
 	deadline := time.Now().Add(timeout)
-	for again := false; ; again = true {
-		var w *clientConn
-		if !again {
-			w = d.take()
-		}
-		used := w != nil
+	for c := p.take(); ; c = nil {
+		used := c != nil
 		if !used {
 			var err error
-			if w, err = d.connect(ctx, min(timeout, d.connectTimeout)); err != nil {
+			if c, err = p.connect(ctx, min(timeout, p.connectTimeout)); err != nil {
 				return response{}, err
 			}
 		}
-		answer, keep, err := w.roundTrip(request, deadline)
-		if err == nil && keep && w.requests < d.reconnect {
-			d.put(w)
+		answer, keep, err := c.roundTrip(request, deadline)
+		if err == nil && keep && c.requests < p.reconnect {
+			p.put(c)
 			return answer, nil
 		}
-		_ = w.conn.Close() // nothing is in flight on it any more
-		if broken := new(unansweredError); used && idempotent && errors.As(err, &broken) && time.Now().Before(deadline) {
-			continue
+		_ = c.conn.Close() // nothing is in flight on it any more
+		if _, unanswered := errors.AsType[*unansweredError](err); !used || !idempotent || !unanswered || !time.Now().Before(deadline) {
+			return answer, err
 		}
-		return answer, err
 	}
 }
 
-// take returns an idle connection that the edge has not closed; nil: none.
-func (d *connPool) take() *clientConn {
+// take returns an idle connection that the edge has not closed, or nil.
+func (p *connPool) take() *clientConn {
 	for {
-		d.mu.Lock()
-		n := len(d.idle)
+		p.mu.Lock()
+		n := len(p.idle)
 		if n == 0 {
-			d.mu.Unlock()
+			p.mu.Unlock()
 			return nil
 		}
-		w := d.idle[n-1]
-		d.idle = d.idle[:n-1]
-		d.mu.Unlock()
-		if w.reusable() {
-			return w
+		c := p.idle[n-1]
+		p.idle = p.idle[:n-1]
+		p.mu.Unlock()
+		if c.reusable() {
+			return c
 		}
-		_ = w.conn.Close() // the edge has closed it already
+		_ = c.conn.Close() // the edge has closed it already
 	}
 }
 
-func (d *connPool) put(w *clientConn) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.idle = append(d.idle, w)
+func (p *connPool) put(c *clientConn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle = append(p.idle, c)
 }
 
 // close closes the idle connections.
-func (d *connPool) close() {
-	d.mu.Lock()
-	idle := d.idle
-	d.idle = nil
-	d.mu.Unlock()
-	for _, w := range idle {
-		_ = w.conn.Close() // idle
+func (p *connPool) close() {
+	for c := p.take(); c != nil; c = p.take() {
+		_ = c.conn.Close() // idle
 	}
 }
 
-func (d *connPool) connect(ctx context.Context, timeout time.Duration) (*clientConn, error) {
+func (p *connPool) connect(ctx context.Context, timeout time.Duration) (*clientConn, error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var dialer net.Dialer
-	raw, err := dialer.DialContext(limited, "tcp", d.address)
+	raw, err := dialer.DialContext(limited, "tcp", p.address)
 	if err != nil {
 		return nil, err
 	}
-	stream, ok := raw.(syscall.Conn)
-	if !ok {
-		return nil, errors.Join(fmt.Errorf("connect to %s: not a socket", d.address), raw.Close())
-	}
-	w := &clientConn{conn: raw}
-	if w.socket, err = stream.SyscallConn(); err != nil {
-		return nil, errors.Join(err, raw.Close())
-	}
-	if d.tls != nil {
-		secured := tls.Client(raw, d.tls)
+	c := &clientConn{conn: raw, socket: socket.Raw(raw)}
+	if p.tls != nil {
+		secured := tls.Client(raw, p.tls)
 		if err := secured.HandshakeContext(limited); err != nil {
 			_ = raw.Close() // the handshake's error says what was wrong
 			return nil, fmt.Errorf("TLS handshake: %w", err)
 		}
-		w.conn = secured
+		c.conn = secured
 	}
-	w.in = bufio.NewReaderSize(w.conn, 4096)
-	return w, nil
+	c.in = bufio.NewReaderSize(c.conn, 4096)
+	return c, nil
 }
 
 // clientConn is one connection with one request at a time.
@@ -162,27 +142,26 @@ type clientConn struct {
 	requests int // requests so far
 }
 
-// unansweredError is of a connection that broke before a byte of the response.
+// unansweredError means that a connection failed before the first byte of the response.
 type unansweredError struct{ err error }
 
 func (e *unansweredError) Error() string { return e.err.Error() }
 
-// Unwrap returns how it broke.
 func (e *unansweredError) Unwrap() error { return e.err }
 
-// roundTrip reports whether another request may follow on the connection.
-func (w *clientConn) roundTrip(request []byte, deadline time.Time) (answer response, keep bool, err error) {
-	w.requests++
-	if err := w.conn.SetDeadline(deadline); err != nil {
+// roundTrip sends one request. keep reports whether the connection can be reused.
+func (c *clientConn) roundTrip(request []byte, deadline time.Time) (answer response, keep bool, err error) {
+	c.requests++
+	if err := c.conn.SetDeadline(deadline); err != nil {
 		return response{}, false, err
 	}
-	if _, err := w.conn.Write(request); err != nil {
+	if _, err := c.conn.Write(request); err != nil {
 		return response{}, false, &unansweredError{err}
 	}
-	if _, err := w.in.Peek(1); err != nil {
+	if _, err := c.in.Peek(1); err != nil {
 		return response{}, false, &unansweredError{err}
 	}
-	r, err := http.ReadResponse(w.in, nil)
+	r, err := http.ReadResponse(c.in, nil)
 	if err != nil {
 		return response{}, false, fmt.Errorf("read the response: %w", err)
 	}
@@ -197,16 +176,14 @@ func (w *clientConn) roundTrip(request []byte, deadline time.Time) (answer respo
 	return answer, !r.Close, nil
 }
 
-// reusable reports that nothing has come on an idle connection, its end neither.
-func (w *clientConn) reusable() bool {
-	if w.in.Buffered() > 0 {
+// reusable reports whether an idle connection is open and has nothing to read.
+func (c *clientConn) reusable() bool {
+	if c.in.Buffered() > 0 {
 		return false
 	}
 	quiet := false
-	err := w.socket.Read(func(fd uintptr) bool {
-		var one [1]byte
-		_, _, err := syscall.Recvfrom(int(fd), one[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
-		quiet = errors.Is(err, syscall.EAGAIN)
+	err := c.socket.Read(func(fd uintptr) bool {
+		quiet = socket.Quiet(fd)
 		return true
 	})
 	return err == nil && quiet

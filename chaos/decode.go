@@ -8,19 +8,21 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/grayfed/grayfed/chaos/fault"
+	"github.com/grayfed/grayfed/federation/guard"
 )
 
 // maxFile bounds a drill or a target file, in bytes.
 const maxFile = 1 << 20
 
-// ReadDrill reads a drill from a file. Its error has a line "file:line: ..." for
-// each thing that is wrong.
+// ReadDrill reads a drill from a file. Its error has one line "file:line: ..." per
+// problem.
 func ReadDrill(file string) (*Drill, error) {
 	data, err := readFile(file)
 	if err != nil {
@@ -29,17 +31,10 @@ func ReadDrill(file string) (*Drill, error) {
 	return DecodeDrill(file, data)
 }
 
-// DecodeDrill is [ReadDrill] of what was read already; file is named in errors.
+// DecodeDrill is like [ReadDrill] for data in memory. file is used in errors.
 func DecodeDrill(file string, data []byte) (*Drill, error) {
 	d := new(Drill)
-	places, err := decode(file, data, d)
-	if err != nil {
-		return nil, err
-	}
-	d.withDefaults()
-	p := problems{file: file, lines: places}
-	d.check(&p)
-	if err := p.err(); err != nil {
+	if err := decode(file, data, d); err != nil {
 		return nil, err
 	}
 	return d, nil
@@ -52,42 +47,39 @@ func readFile(path string) ([]byte, error) {
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	data, err := io.ReadAll(io.LimitReader(file, maxFile+1))
-	if err != nil {
-		return nil, err
-	}
 	if len(data) > maxFile {
-		return nil, fmt.Errorf("%s: more than %d bytes", path, maxFile)
+		return nil, fmt.Errorf("%s: larger than %d bytes", path, maxFile)
 	}
-	return data, nil
+	return data, err
 }
 
-// decode reads one YAML document strictly into a struct, and returns where its
-// values stand.
-func decode(file string, data []byte, into any) (_ lineIndex, err error) {
-	// The parser panics on some malformed input.
-	defer func() {
-		if recover() != nil {
-			err = fmt.Errorf("%s: the YAML parser gave up on it", file)
-		}
-	}()
+// decode strictly decodes one YAML document and validates the result.
+func decode(file string, data []byte, into interface{ check(*problems) }) error {
 	strict := yaml.NewDecoder(bytes.NewReader(data))
 	strict.KnownFields(true)
-	if err := strict.Decode(into); err != nil {
-		return nil, withPosition(file, err)
-	}
-	if err := strict.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: more than one YAML document", file)
-	}
 	var root yaml.Node
-	if err := yaml.Unmarshal(data, &root); err != nil {
-		return nil, withPosition(file, err)
+	var err, next error
+	panicked := guard.Do(func() error { // the parser panics on some malformed input
+		if err = strict.Decode(into); err == nil {
+			err, next = yaml.Unmarshal(data, &root), strict.Decode(new(yaml.Node))
+		}
+		return nil
+	})
+	switch {
+	case panicked != nil:
+		return fmt.Errorf("%s: malformed YAML", file)
+	case err != nil:
+		return withPosition(file, err)
+	case !errors.Is(next, io.EOF):
+		return fmt.Errorf("%s: more than one YAML document", file)
 	}
-	found := lineIndex{}
-	found.walk("", &root, 0)
-	return found, nil
+	p := &problems{file: file, lines: make(map[string]int)}
+	p.index("", root.Content[0], 0)
+	into.check(p)
+	return errors.Join(p.list...)
 }
 
-// withPosition puts the file before each line of the parser's message.
+// withPosition rewrites each of the parser's messages as "file:line: ...".
 func withPosition(file string, err error) error {
 	if errors.Is(err, io.EOF) {
 		return fmt.Errorf("%s: is empty", file)
@@ -96,92 +88,70 @@ func withPosition(file string, err error) error {
 	if many, ok := errors.AsType[*yaml.TypeError](err); ok {
 		messages = many.Errors
 	}
-	line := regexp.MustCompile(`^line (\d+): `)
+	line := regexp.MustCompile(`^ line (\d+):`)
 	goType := regexp.MustCompile(` (in|into) type \S+$| into \S+$`)
+	renamed := strings.NewReplacer(
+		"field break not found", "field break was renamed to inject",
+		"field mend not found", "field mend was renamed to revert")
 	var all []error
 	for _, message := range messages {
-		message = goType.ReplaceAllString(message, "")
-		if m := line.FindStringSubmatch(message); m != nil {
-			all = append(all, fmt.Errorf("%s:%s: %s", file, m[1], message[len(m[0]):]))
-			continue
-		}
-		all = append(all, fmt.Errorf("%s: %s", file, message))
+		message = renamed.Replace(goType.ReplaceAllString(message, ""))
+		all = append(all, errors.New(file+":"+line.ReplaceAllString(" "+message, "$1:")))
 	}
 	return errors.Join(all...)
 }
 
-// lineIndex are the lines of values by their path: "faults[0].do[1]".
-type lineIndex map[string]int
-
-// maxNesting bounds the walk: nothing that is decoded is nested so deeply.
-const maxNesting = 12
-
-func (p lineIndex) walk(path string, n *yaml.Node, depth int) {
-	if depth > maxNesting {
-		return
-	}
-	p[path] = n.Line
-	switch n.Kind {
-	case yaml.DocumentNode:
-		for _, child := range n.Content {
-			p.walk(path, child, depth+1)
-		}
-	case yaml.MappingNode:
-		for i := 0; i+1 < len(n.Content); i += 2 {
-			p.walk(strings.TrimPrefix(path+"."+n.Content[i].Value, "."), n.Content[i+1], depth+1)
-		}
-	case yaml.SequenceNode:
-		for i, child := range n.Content {
-			p.walk(fmt.Sprintf("%s[%d]", path, i), child, depth+1)
-		}
-	case yaml.AliasNode, yaml.ScalarNode:
-	}
-}
-
-// problems collects what is wrong, each with its line.
+// problems collects the validation errors of a file.
 type problems struct {
 	file  string
-	lines lineIndex
+	lines map[string]int // by the path of a value: "faults[0].do[1]"
 	list  []error
 }
 
-// add says what is wrong with the value at path, or, where that is left out,
-// with what is around it.
-func (p *problems) add(path, format string, args ...any) {
-	at := path
-	for {
-		if line, ok := p.lines[at]; ok && line > 0 {
-			p.list = append(p.list, fmt.Errorf("%s:%d: %s: %s", p.file, line, path, fmt.Sprintf(format, args...)))
-			return
+// maxNesting limits the recursion of index. No valid file is nested that deeply.
+const maxNesting = 12
+
+// index records the lines of n and its descendants.
+func (p *problems) index(path string, n *yaml.Node, depth int) {
+	if depth > maxNesting {
+		return
+	}
+	p.lines[path] = n.Line
+	for i, child := range n.Content {
+		if n.Kind == yaml.SequenceNode {
+			p.index(fmt.Sprintf("%s[%d]", path, i), child, depth+1)
+		} else if i%2 == 1 { // a mapping alternates keys and values
+			p.index(strings.TrimPrefix(path+"."+n.Content[i-1].Value, "."), child, depth+1)
 		}
-		cut := strings.LastIndexAny(at, ".[")
-		if cut < 0 {
-			p.list = append(p.list, fmt.Errorf("%s: %s: %s", p.file, path, fmt.Sprintf(format, args...)))
-			return
-		}
-		at = at[:cut]
 	}
 }
 
-func (p *problems) err() error { return errors.Join(p.list...) }
+// addIf records a problem if wrong is true. A missing value gets the line of its parent.
+func (p *problems) addIf(wrong bool, path, format string, args ...any) {
+	if !wrong {
+		return
+	}
+	position := p.file
+	for at := path; at != ""; at = at[:max(0, strings.LastIndexAny(at, ".["))] {
+		if line := p.lines[at]; line > 0 {
+			position += ":" + strconv.Itoa(line)
+			break
+		}
+	}
+	p.list = append(p.list, fmt.Errorf("%s: %s: %s", position, path, fmt.Sprintf(format, args...)))
+}
 
 // within adds a problem when a value is out of its range.
 func within[T int | float64 | time.Duration](p *problems, path string, value, least, most T) {
-	if value < least || value > most {
-		p.add(path, "found %v, allowed %v to %v", value, least, most)
-	}
+	p.addIf(value < least || value > most, path, "found %v, allowed %v to %v", value, least, most)
 }
 
+// check applies the defaults and validates the drill.
 func (d *Drill) check(p *problems) {
-	if d.Name == "" || strings.ContainsAny(d.Name, "/ \t\r\n") {
-		p.add("name", "found %q, allowed a word", d.Name)
-	}
-	if d.About == "" {
-		p.add("about", "is missing: say what it breaks and what it proves")
-	}
-	if !(d.Budget > 0 && d.Budget <= 100) {
-		p.add("budget_percent", "found %v, allowed above 0 to 100", d.Budget)
-	}
+	d.withDefaults()
+	p.addIf(d.Name == "" || strings.ContainsAny(d.Name, "/ \t\r\n"), "name", "found %q, allowed a name without spaces and slashes", d.Name)
+	p.addIf(d.About == "", "about", "is missing: describe the fault and what the drill proves")
+	p.addIf(!(d.Budget > 0 && d.Budget <= 100), "budget_percent", "found %v, allowed more than 0 and at most 100", d.Budget)
 	d.Load.check(p)
 	within(p, "steady.for", d.Steady.For, 100*time.Millisecond, time.Minute)
 	within(p, "steady.slow", d.Steady.Slow, time.Millisecond, time.Minute)
@@ -194,42 +164,30 @@ func (d *Drill) check(p *problems) {
 	if d.SLO.Lost != nil {
 		within(p, "slo.lost_percent", *d.SLO.Lost, 0, 100)
 	}
-	if d.SLO.Fallbacks != nil && *d.SLO.Fallbacks < 0 {
-		p.add("slo.fallbacks", "found %d, allowed from 0", *d.SLO.Fallbacks)
+	if n := d.SLO.Fallbacks; n != nil {
+		p.addIf(*n < 0, "slo.fallbacks", "found %d, allowed at least 0", *n)
 	}
 	within(p, "slo.in_band", d.SLO.InBand, 0, time.Hour)
 	within(p, "slo.dns", d.SLO.DNS, 0, time.Hour)
 	within(p, "slo.p99", d.SLO.P99, 0, time.Hour)
 	within(p, "slo.p99_untagged", d.SLO.P99Untagged, 0, time.Hour)
-	if d.SLO.P99Untagged > 0 && d.Load.Mix.Untagged <= 0 {
-		p.add("slo.p99_untagged", "is judged by untagged requests, and load.mix has none")
-	}
-	if d.SLO.DNS > 0 && !d.Load.byDNS() {
-		p.add("slo.dns", "is judged by a stream via dns, and load.streams has none")
-	}
-	if d.NeedsDNS && !d.Load.byDNS() {
-		p.add("needs_dns", "is of a drill with a stream via dns, and load.streams has none")
-	}
+	p.addIf(d.SLO.P99Untagged > 0 && d.Load.Mix.Untagged <= 0, "slo.p99_untagged", "needs untagged requests, but load.mix has none")
+	const noDNS = "needs a stream via dns, but load.streams has none"
+	p.addIf(d.SLO.DNS > 0 && !d.Load.byDNS(), "slo.dns", noDNS)
+	p.addIf(d.NeedsDNS && !d.Load.byDNS(), "needs_dns", noDNS)
 	d.SLO.Detected.check(p, len(d.Faults))
 }
 
 func (d *Detected) check(p *problems, faults int) {
 	within(p, "slo.detected.within", d.Within, 0, time.Hour)
-	switch {
-	case d.Within == 0 && len(d.Of)+len(d.By) > 0:
-		p.add("slo.detected.within", "is missing: say how soon")
-	case d.Within > 0 && faults == 0:
-		p.add("slo.detected", "is of a fault, and there is none")
-	}
+	p.addIf(d.Within == 0 && len(d.Of)+len(d.By) > 0, "slo.detected.within", "is missing: set how soon an edge must detect the fault")
+	p.addIf(d.Within > 0 && faults == 0, "slo.detected", "needs a fault, but faults is empty")
 	for i, zone := range d.Of {
-		if zone == "" {
-			p.add(fmt.Sprintf("slo.detected.of[%d]", i), "is empty, allowed the name of a zone")
-		}
+		p.addIf(zone == "", fmt.Sprintf("slo.detected.of[%d]", i), "is empty, allowed the name of a zone")
 	}
+	known := []string{byGossip, byFailover, byRequests, byHealth, byRegistry, byConfiguration}
 	for i, by := range d.By {
-		if !slices.Contains(detectors(), by) {
-			p.add(fmt.Sprintf("slo.detected.by[%d]", i), "found %q, allowed %s", by, strings.Join(detectors(), ", "))
-		}
+		p.addIf(!slices.Contains(known, by), fmt.Sprintf("slo.detected.by[%d]", i), "found %q, allowed %s", by, strings.Join(known, ", "))
 	}
 }
 
@@ -238,20 +196,13 @@ func (l *Load) check(p *problems) {
 	within(p, "load.duration", l.Duration, time.Second, time.Hour)
 	within(p, "load.timeout", l.Timeout, 100*time.Millisecond, time.Minute)
 	within(p, "load.reconnect_after", l.Reconnect, 1, 1_000_000)
-	if len(l.Streams) == 0 || len(l.Streams) > 16 {
-		p.add("load.streams", "found %d, allowed 1 to 16", len(l.Streams))
-	}
+	within(p, "load.streams", len(l.Streams), 1, 16)
 	for i, s := range l.Streams {
 		path := fmt.Sprintf("load.streams[%d]", i)
 		within(p, path+".share", s.Share, 1, 1000)
-		switch {
-		case s.Via != ViaEdges && s.Via != ViaDNS:
-			p.add(path+".via", "found %q, allowed %s or %s", s.Via, ViaEdges, ViaDNS)
-		case s.Via == ViaDNS && len(s.Edges) > 0:
-			p.add(path+".edges", "is for a stream via edges: DNS chooses by itself")
-		case s.Via == ViaDNS && s.TLS:
-			p.add(path+".tls", "is for a stream via edges")
-		}
+		p.addIf(s.Via != ViaEdges && s.Via != ViaDNS, path+".via", "found %q, allowed %s or %s", s.Via, ViaEdges, ViaDNS)
+		p.addIf(s.Via == ViaDNS && len(s.Edges) > 0, path+".edges", "applies only to a stream via edges: here DNS chooses the edge")
+		p.addIf(s.Via == ViaDNS && s.TLS, path+".tls", "applies only to a stream via edges")
 		for zone, share := range s.Edges {
 			within(p, path+".edges."+zone, share, 1, 1000)
 		}
@@ -260,27 +211,17 @@ func (l *Load) check(p *problems) {
 	within(p, "load.mix.permissive", l.Mix.Permissive, 0, 1000)
 	within(p, "load.mix.strict", l.Mix.Strict, 0, 1000)
 	within(p, "load.mix.posts_percent", l.Mix.Posts, 0, 100)
-	if l.Mix.Untagged+l.Mix.Permissive+l.Mix.Strict <= 0 {
-		p.add("load.mix", "sends nothing: give untagged, permissive or strict a share")
-	}
+	p.addIf(l.Mix.Untagged+l.Mix.Permissive+l.Mix.Strict <= 0, "load.mix", "sends nothing: give untagged, permissive or strict a share")
 }
 
 func (d *Drill) checkStep(p *problems, i int) {
 	path := fmt.Sprintf("faults[%d]", i)
-	s := &d.Faults[i]
-	if s.At < 0 || s.At >= d.Load.Duration {
-		p.add(path+".at", "found %s, allowed from 0 and before the load's end at %s", s.At, d.Load.Duration)
-	}
-	if s.For < 0 || s.At+s.For > d.Load.Duration {
-		p.add(path+".for", "found %s from %s on, which is not within the load's %s", s.For, s.At, d.Load.Duration)
-	}
-	if len(s.Do) == 0 {
-		p.add(path+".do", "is empty: name the faults")
-	}
+	s, end := &d.Faults[i], d.Load.Duration
+	p.addIf(s.At < 0 || s.At >= end, path+".at", "found %s, allowed from 0 and before the load's end at %s", s.At, end)
+	p.addIf(s.For < 0 || s.At+s.For > end, path+".for", "found %s from %s on, which is not within the load's %s", s.For, s.At, end)
+	p.addIf(len(s.Do) == 0, path+".do", "is empty: list the faults to inject")
 	for j, spec := range s.Do {
-		// Without a target: what is wrong with the spec itself.
-		if _, err := fault.New(spec, nil); err != nil && !errors.Is(err, fault.ErrUnsupported) {
-			p.add(fmt.Sprintf("%s.do[%d]", path, j), "%v", err)
-		}
+		_, err := fault.New(spec, nil) // without a target, this validates only the spec
+		p.addIf(err != nil && !errors.Is(err, fault.ErrUnsupported), fmt.Sprintf("%s.do[%d]", path, j), "%v", err)
 	}
 }

@@ -62,9 +62,9 @@ func TestDecode(t *testing.T) {
 		{"nothing sent", "untagged: 1, permissive: 1, strict: 1", "untagged: 0", []string{"x.yaml:11: load.mix: sends nothing"}},
 		{"unknown way", "via: dns", "via: pigeon", []string{`x.yaml:10: load.streams[1].via: found "pigeon"`}},
 		{"edges of dns", "{via: dns, share: 1}", "{via: dns, share: 1, edges: {az1: 1}}", []string{"x.yaml:10: load.streams[1].edges"}},
-		{"dns not measured", "    - {via: dns, share: 1}\n", "", []string{"slo.dns: is judged by a stream via dns"}},
-		{"nothing about DNS", "    - {via: dns, share: 1}\n", "", []string{"needs_dns: is of a drill with a stream via dns"}},
-		{"nothing untagged", "untagged: 1,", "untagged: 0,", []string{"x.yaml:20: slo.p99_untagged: is judged by untagged requests"}},
+		{"dns not measured", "    - {via: dns, share: 1}\n", "", []string{"slo.dns: needs a stream via dns"}},
+		{"nothing about DNS", "    - {via: dns, share: 1}\n", "", []string{"needs_dns: needs a stream via dns"}},
+		{"nothing untagged", "untagged: 1,", "untagged: 0,", []string{"x.yaml:20: slo.p99_untagged: needs untagged requests"}},
 		{"no way to notice", "by: [gossip, health]", "by: [gossip, dreams]", []string{`x.yaml:21: slo.detected.by[1]: found "dreams", allowed gossip, failover, requests, health, registry, configuration`}},
 		{"a sign of nowhere", "by: [gossip", `of: [""], by: [gossip`, []string{"x.yaml:21: slo.detected.of[0]: is empty"}},
 		{"a sign at any time", "within: 5s, by", "by", []string{"slo.detected.within: is missing"}},
@@ -153,13 +153,7 @@ func FuzzReadTarget(f *testing.F) {
 	f.Add([]byte("name: x\nedges: [{zone: az1, data: http://127.0.0.1:1, admin: http://127.0.0.1:2}]\nrequest: {path: /, baseline: v1}\n"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var file targetFile
-		places, err := decode("x.yaml", data, &file)
-		if err != nil {
-			return
-		}
-		p := &problems{file: "x.yaml", lines: places}
-		file.check(p)
-		if p.err() != nil {
+		if decode("x.yaml", data, &file) != nil {
 			return
 		}
 		if file.CAFile != "" || len(file.Edges) > 0 && file.Edges[0].TokenFile != "" {

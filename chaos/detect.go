@@ -3,41 +3,32 @@ package chaos
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/grayfed/grayfed/chaos/report"
 	"github.com/grayfed/grayfed/edge/api"
-	"github.com/grayfed/grayfed/federation/guard"
 )
 
 const (
-	// maxDetections bounds what is kept of a run; those beyond come later than
-	// what matters.
+	// maxDetections limits the detections of a run. The earliest ones matter most.
 	maxDetections = 500
-	// reconnectDelay is how soon an edge whose events broke off is followed again.
+	// reconnectDelay is the pause before reconnecting to an edge's event stream.
 	reconnectDelay = 250 * time.Millisecond
 )
 
-// Ways in which edges notice what is wrong, as reports name them.
+// The mechanisms by which edges detect a fault, as named in drills and reports.
 const (
 	byGossip        = "gossip"        // an edge is suspect, dead, or has left
-	byFailover      = "failover"      // an edge has decided anew on its entry in DNS
-	byRequests      = "requests"      // a zone is given up
+	byFailover      = "failover"      // an edge changed its DNS entry
+	byRequests      = "requests"      // a zone is demoted
 	byHealth        = "health"        // an instance is ejected
 	byRegistry      = "registry"      // an instance is orphaned, stale, adopted or expired
 	byConfiguration = "configuration" // documents are rejected
 )
 
-// detectors are those that a drill may wait for.
-func detectors() []string {
-	return []string{byGossip, byFailover, byRequests, byHealth, byRegistry, byConfiguration}
-}
-
-// watcher follows the events of all edges and keeps those that say that
-// something is wrong.
+// watcher collects the edges' events that indicate a fault.
 type watcher struct {
 	start time.Time
 	zones *zoneIndex
@@ -46,34 +37,19 @@ type watcher struct {
 	seen []report.Detection
 }
 
-// run returns when ctx ends. A panic of one that follows is told to failed.
-func (w *watcher) run(ctx context.Context, edges []Edge, failed func(error)) {
-	var followers sync.WaitGroup
-	for _, e := range edges {
-		followers.Go(func() {
-			if err := guard.Do(func() error { w.follow(ctx, e); return nil }); err != nil {
-				failed(err)
-			}
-		})
-	}
-	followers.Wait()
-}
-
+// follow reads one edge's events until ctx ends.
 func (w *watcher) follow(ctx context.Context, e Edge) {
 	for ctx.Err() == nil {
 		for event, err := range e.Client.Events(ctx, "") {
 			if err != nil {
-				break // it is down, or cut off: a drill's daily bread
+				break // the edge is down or cut off, which is normal in a drill
 			}
 			if by, what := classify(&event); by != "" {
-				// The edge's clock may be what is broken: ours counts.
+				// Use the local clock: the fault may have shifted the edge's.
 				w.add(report.Detection{At: time.Since(w.start), By: by, Edge: e.Zone, Of: w.zones.zoneOf(&event, e.Zone), What: what})
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(reconnectDelay):
-		}
+		sleep(ctx, reconnectDelay)
 	}
 }
 
@@ -85,24 +61,14 @@ func (w *watcher) add(d report.Detection) {
 	}
 }
 
-// all is what was seen.
-func (w *watcher) all() []report.Detection {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.Clone(w.seen)
-}
-
-func sortDetections(list []report.Detection) {
-	slices.SortStableFunc(list, func(a, b report.Detection) int { return cmp.Compare(a.At, b.At) })
-}
-
-// firstAffected is the first request that the load itself saw touched by the faults.
+// firstAffected returns the first failed, wrong or slow request after begun as a
+// detection by the load generator.
 func (m *measurement) firstAffected(begun time.Duration) []report.Detection {
 	var first *outcome
 	for i := range m.outcomes {
 		o := &m.outcomes[i]
-		touched := o.failure != "" || o.wrong != "" || o.took() > m.slow
-		if touched && o.done > begun && (first == nil || o.done < first.done) {
+		affected := o.failure != "" || o.wrong != "" || o.took() > m.slow
+		if affected && o.done > begun && (first == nil || o.done < first.done) {
 			first = o
 		}
 	}
@@ -112,7 +78,8 @@ func (m *measurement) firstAffected(begun time.Duration) []report.Detection {
 	return []report.Detection{{At: first.done, By: "load", What: cmp.Or(first.failure, first.wrong, "answered after "+round(first.latency()))}}
 }
 
-// classify says who noticed what; by is "" for an event of everyday life.
+// classify returns the mechanism and a description of a detection; "" for a routine
+// event.
 func classify(e *api.Event) (by, what string) {
 	switch e.Type {
 	case api.EventEdge:

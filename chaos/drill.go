@@ -1,9 +1,10 @@
-// Package chaos runs drills: it sees that a federation is in its steady state,
-// puts it under load, breaks parts of it on a time line, reverts them whatever
-// happens, and judges what its clients felt.
+// Package chaos runs drills. A drill checks that a federation is in its steady state,
+// sends load, injects faults on a timeline, always reverts them, and judges what the
+// clients saw.
 package chaos
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -15,15 +16,15 @@ import (
 // Via is how the requests of a stream find their edge.
 type Via string
 
-// The ways.
+// Values of Via.
 const (
-	// ViaEdges goes straight to the edges' data listeners, each its share.
+	// ViaEdges sends requests directly to the edges' data listeners.
 	ViaEdges Via = "edges"
 	// ViaDNS asks the federation's DNS servers, as clients do.
 	ViaDNS Via = "dns"
 )
 
-// Defaults of what a drill leaves out.
+// Defaults of a drill.
 const (
 	defaultTimeout   = 3 * time.Second
 	defaultReconnect = 1000
@@ -31,133 +32,123 @@ const (
 	defaultSlow      = 200 * time.Millisecond
 )
 
-// Drill is one drill as its YAML has it.
+// Drill is the content of a drill file.
 type Drill struct {
 	Name string `yaml:"name"`
-	// About is one sentence: what it breaks and what it proves.
+	// About describes in one sentence the fault and what the drill proves.
 	About  string `yaml:"about"`
 	Load   Load   `yaml:"load"`
 	Steady Steady `yaml:"steady"`
-	// Faults are the time line.
+	// Faults is the timeline.
 	Faults []Step `yaml:"faults"`
 	SLO    SLO    `yaml:"slo"`
-	// NeedsDNS: it is about DNS, and refused by a target that has none. Others
-	// go without what they would judge by it.
+	// NeedsDNS rejects targets without DNS. Other drills skip their DNS checks there.
 	NeedsDNS bool `yaml:"needs_dns"`
-	// Budget is how many percent of all requests that are to be sent may be
-	// lost or answered wrongly before the drill stops and reverts, above 0 to
-	// 100. Requests that entered an edge while it was lost do not count.
+	// Budget is the error budget in percent of all planned requests, above 0 and at most
+	// 100. If more fail or reach a wrong version, the drill stops and reverts its faults.
+	// Requests to a dead edge do not count.
 	Budget float64 `yaml:"budget_percent"`
 }
 
-// Load is what is sent, whatever the answers take.
+// Load is open-loop traffic: slow responses do not delay later requests.
 type Load struct {
 	// Rate is requests/s over all streams, 1 to 20,000.
 	Rate int `yaml:"rate"`
-	// Duration is how long, 1 s to 1 h; with Rate 10 million requests at most.
+	// Duration is 1 s to 1 h. A run sends at most 10 million requests.
 	Duration time.Duration `yaml:"duration"`
-	// Timeout is how long one request may take, 100 ms to 60 s; 3 s when left
-	// out.
+	// Timeout limits one request, 100 ms to 60 s. Defaults to 3 s.
 	Timeout time.Duration `yaml:"timeout"`
-	// Reconnect is after how many requests a connection is given up, from 1;
-	// 1,000 when left out.
+	// Reconnect is the number of requests per connection, at least 1. Defaults to 1,000.
 	Reconnect int `yaml:"reconnect_after"`
 	// Streams share the rate.
 	Streams []Stream `yaml:"streams"`
 	Mix     Mix      `yaml:"mix"`
 }
 
-// Stream is one way that requests go.
+// Stream is a part of the load with its own way of choosing an edge.
 type Stream struct {
 	Via Via `yaml:"via"`
 	// Share is relative to the other streams', 1 to 1,000.
 	Share int `yaml:"share"`
-	// Edges has each zone's share of a stream via edges; empty: all alike.
+	// Edges holds each zone's share of a stream via edges. Defaults to equal shares.
 	Edges map[string]int `yaml:"edges"`
-	// TLS goes to the edges' TLS listeners.
+	// TLS sends the requests to the edges' TLS listeners.
 	TLS bool `yaml:"tls"`
 }
 
-// Mix is what is sent; the first three are relative to each other.
+// Mix is the composition of the load. Its first three fields are relative weights.
 type Mix struct {
 	Untagged   int `yaml:"untagged"`   // to be answered by the baseline
 	Permissive int `yaml:"permissive"` // with the tag of a release that may fall back to it
 	Strict     int `yaml:"strict"`     // with the tag of one that must not
-	// Posts is how many percent are POSTs, which nobody may repeat once they
-	// were read; the rest are GETs.
+	// Posts is the percentage of POSTs, which are not idempotent. The rest are GETs.
 	Posts int `yaml:"posts_percent"`
 }
 
-// Steady is what holds while nothing is broken.
+// Steady defines the steady state: how the target behaves without faults.
 type Steady struct {
-	// For is how long it must hold before anything is broken, 2 s when left
-	// out.
+	// For is how long the steady state must hold. Defaults to 2 s.
 	For time.Duration `yaml:"for"`
-	// Slow is what at most 1% of the requests may take longer than in the
-	// steady state, and above which a request counts as touched by a fault;
-	// 200 ms when left out.
+	// Slow is the latency above which a request counts as affected by a fault. In the steady
+	// state at most 1% of the requests may be slower. Defaults to 200 ms.
 	Slow time.Duration `yaml:"slow"`
 }
 
-// Step is what is broken at one moment.
+// Step is a group of faults that are injected together.
 type Step struct {
-	// At is since the load began, For how long it stays broken; without For it
-	// is reverted when the load has ended.
+	// At is the time since the start of the load, and For is how long the faults last.
+	// Without For they are reverted when the load ends.
 	At  time.Duration `yaml:"at"`
 	For time.Duration `yaml:"for"`
-	// Loses are the zones whose edge cannot serve its clients until this is
-	// reverted: what enters there is counted apart.
+	// Loses lists the zones whose edge cannot serve clients during the step. Requests to
+	// these dead edges are counted separately.
 	Loses []string `yaml:"loses"`
-	// Do are broken in this order, and reverted in this order: the network comes
-	// before what needs it.
+	// Do lists the faults. They are injected and also reverted in this order, so put network
+	// faults before the processes that need the network.
 	Do []fault.Spec `yaml:"do"`
 }
 
-// SLO is what must hold over the whole of a drill. What is left out is not
-// judged. Beyond it, no drill may see an answer of a version that was not asked
-// for, or one of a standby that a client without need was sent to.
+// SLO holds a drill's objectives. Omitted ones are not judged. In addition, every drill
+// fails on an answer by a wrong version, or if DNS returns a standby prematurely.
 type SLO struct {
-	// LostIdempotent is percent of the idempotent requests that entered
-	// surviving edges.
+	// LostIdempotent is the percentage of idempotent requests to surviving edges that may
+	// fail.
 	LostIdempotent *float64 `yaml:"lost_idempotent_percent"`
-	// Lost is percent of all requests that entered surviving edges.
+	// Lost is the percentage of all requests to surviving edges that may fail.
 	Lost *float64 `yaml:"lost_percent"`
-	// Fallbacks is how many permissive requests may be answered by the
-	// baseline. Where it is given, none may in the steady state.
+	// Fallbacks is how many permissive requests the baseline may answer. If it is set, the
+	// steady state allows none.
 	Fallbacks *int `yaml:"fallbacks"`
-	// InBand is how long requests that enter surviving edges may be touched by
-	// a fault.
+	// InBand is how long a fault may affect requests to surviving edges.
 	InBand time.Duration `yaml:"in_band"`
-	// DNS is how long clients that go by DNS may be without an answer.
+	// DNS is how long a fault may affect clients that use DNS.
 	DNS time.Duration `yaml:"dns"`
-	// P99 bounds the latency of what entered surviving edges, over the whole
-	// load.
+	// P99 limits the latency of requests to surviving edges, over the whole load.
 	P99 time.Duration `yaml:"p99"`
-	// P99Untagged is the same of untagged requests alone.
+	// P99Untagged is like P99 for untagged requests only.
 	P99Untagged time.Duration `yaml:"p99_untagged"`
-	// Detected is what an edge must have said of the first fault.
+	// Detected requires an edge to report the first fault.
 	Detected Detected `yaml:"detected"`
 }
 
-// Detected is a sign that a drill waits for.
+// Detected describes the detection that a drill expects.
 type Detected struct {
-	// Within is since the fault began; 0: no sign is waited for.
+	// Within counts from the start of the fault. Zero disables the check.
 	Within time.Duration `yaml:"within"`
-	// Of are the zones one of which it must be about. Left out, they are those
-	// that the first fault loses, or any where it loses none.
+	// Of lists the zones that the detection may be about. Defaults to the first step's
+	// Loses, or to any zone if that is empty.
 	Of []string `yaml:"of"`
-	// By are the ways to notice, of which it must be one, as [report.Detection]
-	// has them; any when left out.
+	// By lists the accepted mechanisms, see [report.Detection]. Defaults to all.
 	By []string `yaml:"by"`
 }
 
-// matches reports a sign that is one of those waited for.
+// matches reports whether a detection is of the expected kind.
 func (d *Detected) matches(seen *report.Detection) bool {
 	within := func(list []string, word string) bool { return len(list) == 0 || slices.Contains(list, word) }
 	return seen.Edge != "" && within(d.By, seen.By) && within(d.Of, seen.Of)
 }
 
-// goal says what is waited for.
+// goal describes the expected detection.
 func (d *Detected) goal() string {
 	text := "within " + d.Within.String()
 	if len(d.By) > 0 {
@@ -169,58 +160,28 @@ func (d *Detected) goal() string {
 	return text
 }
 
-// withDefaults fills in what is left out.
 func (d *Drill) withDefaults() {
-	if d.Load.Timeout == 0 {
-		d.Load.Timeout = defaultTimeout
-	}
-	if d.Load.Reconnect == 0 {
-		d.Load.Reconnect = defaultReconnect
-	}
-	if d.Steady.For == 0 {
-		d.Steady.For = defaultSteadyFor
-	}
-	if d.Steady.Slow == 0 {
-		d.Steady.Slow = defaultSlow
-	}
+	d.Load.Timeout = cmp.Or(d.Load.Timeout, defaultTimeout)
+	d.Load.Reconnect = cmp.Or(d.Load.Reconnect, defaultReconnect)
+	d.Steady.For = cmp.Or(d.Steady.For, defaultSteadyFor)
+	d.Steady.Slow = cmp.Or(d.Steady.Slow, defaultSlow)
 	if d.SLO.Detected.Within > 0 && len(d.SLO.Detected.Of) == 0 {
 		d.SLO.Detected.Of = d.losesFirst()
 	}
 }
 
-// losesFirst are the zones that the faults lose which begin first.
+// losesFirst returns the zones that the earliest steps lose.
 func (d *Drill) losesFirst() []string {
-	first := d.Load.Duration
-	for i := range d.Faults {
-		first = min(first, d.Faults[i].At)
-	}
 	var zones []string
 	for i := range d.Faults {
-		if d.Faults[i].At == first {
+		if !slices.ContainsFunc(d.Faults, func(other Step) bool { return other.At < d.Faults[i].At }) {
 			zones = append(zones, d.Faults[i].Loses...)
 		}
 	}
 	return zones
 }
 
-// byDNS reports a load part of which goes by DNS.
+// byDNS reports whether any stream uses DNS.
 func (l *Load) byDNS() bool {
 	return slices.ContainsFunc(l.Streams, func(s Stream) bool { return s.Via == ViaDNS })
-}
-
-// end is when the last of what the time line reverts by itself is to be reverted.
-func (s *Step) end(load time.Duration) time.Duration {
-	if s.For == 0 {
-		return load
-	}
-	return s.At + s.For
-}
-
-// faultCount is how many faults its steps have in all.
-func (d *Drill) faultCount() int {
-	n := 0
-	for i := range d.Faults {
-		n += len(d.Faults[i].Do)
-	}
-	return n
 }

@@ -160,7 +160,7 @@ func TestLastLook(t *testing.T) {
 		runs, _, err := s.run(t.Context(), testDrill(func(d *Drill) {
 			d.Load.Duration, d.Faults[0].At, d.Faults[0].For, d.Budget = 190*ms, 50*ms, 0, 1
 		}))
-		if run := s.theRun(t, runs, err, report.Aborted); !strings.Contains(run.Reason, "error budget is burned") {
+		if run := s.theRun(t, runs, err, report.Aborted); !strings.Contains(run.Reason, "error budget is exhausted") {
 			t.Errorf("reason %q", run.Reason)
 		}
 	})

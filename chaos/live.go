@@ -11,13 +11,13 @@ import (
 	"github.com/grayfed/grayfed/chaos/report"
 )
 
-// tick is how often progress is told of and the budget looked at.
+// tick is the interval of progress updates and budget checks.
 const tick = 200 * time.Millisecond
 
-// errBudget ends a run whose error budget is burned.
-var errBudget = errors.New("the error budget is burned")
+// errBudget ends a run that has used up its error budget.
+var errBudget = errors.New("the error budget is exhausted")
 
-// liveCounts counts while a run goes on.
+// liveCounts counts requests while a run is in progress.
 type liveCounts struct {
 	mu          sync.Mutex
 	lost, wrong int // of requests that entered surviving edges
@@ -46,25 +46,25 @@ func (c *liveCounts) take() (lost, wrong int, latencies []time.Duration) {
 	return c.lost, c.wrong, latencies
 }
 
-// checkBudget is errBudget when more than percent of the planned requests are lost or
-// answered wrongly.
+// checkBudget returns errBudget if more than percent of the planned requests have failed
+// or reached a wrong version.
 func (c *liveCounts) checkBudget(percent float64, planned int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n := c.lost + c.wrong; float64(n) > percent/100*float64(planned) {
-		return fmt.Errorf("%w: %d of %d requests lost or answered wrongly, allowed %g%%", errBudget, n, planned, percent)
+		return fmt.Errorf("%w: %d of %d requests lost or answered by a wrong version, allowed %g%%", errBudget, n, planned, percent)
 	}
 	return nil
 }
 
-// follow tells of progress and ends the run when its budget is burned.
-func (c *liveCounts) follow(ctx context.Context, r *runner, line *timeline, tell *progressWriter, planned int, stop context.CancelCauseFunc) {
+// follow shows the progress until ctx ends, or returns errBudget.
+func (c *liveCounts) follow(ctx context.Context, r *runner, line *timeline, out *progressWriter, planned int) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case <-ticker.C:
 		}
 		lost, wrong, latencies := c.take()
@@ -73,10 +73,9 @@ func (c *liveCounts) follow(ctx context.Context, r *runner, line *timeline, tell
 			Elapsed: line.now(), Of: r.drill.Load.Duration, Rate: float64(len(latencies)) / tick.Seconds(),
 			P50: quantile(latencies, 0.5), P99: quantile(latencies, 0.99), Lost: lost, Wrong: wrong, Faults: line.activeFaults(),
 		}
-		tell.enqueueIfIdle(func() { r.options.Progress.Update(now) })
+		out.enqueueIfIdle(func() { r.options.Progress.Update(now) })
 		if err := c.checkBudget(r.drill.Budget, planned); err != nil {
-			stop(err)
-			return
+			return err
 		}
 	}
 }

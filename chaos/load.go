@@ -9,63 +9,55 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// maxOutstanding bounds the requests under way to one edge, or by DNS: a silent
-// edge holds each for as long as a request may take. Those beyond fail at once.
+// maxOutstanding limits the requests in flight to one edge, or via DNS. A silent edge
+// holds each until its timeout. Further requests fail immediately.
 const maxOutstanding = 4096
 
-// sender sends one request and notes what came of it.
+// sender sends requests and records their outcomes. It holds connections until it is closed.
 type sender interface {
 	send(ctx context.Context, j job, o *outcome)
-}
-
-// closingSender is an sender that holds connections until it is closed.
-type closingSender interface {
-	sender
 	close()
 }
 
-// generator sends requests at a constant rate, whatever the answers take.
-// Latency counts from the moment at which a request was meant to be sent, so
-// that a stall costs all the requests that it kept from being sent.
+// generator sends requests at a constant rate, however long responses take. Latency
+// counts from a request's scheduled time, which avoids coordinated omission.
 type generator struct {
 	rate   int // requests/s
 	count  int
 	plan   *planner
 	sender sender
-	// onDone is told each outcome when it is complete, by many goroutines. It must
-	// not panic.
+	// onDone is called concurrently with each finished request. It must not panic.
 	onDone func(*outcome)
 }
 
-// run returns when every request was answered or has failed. When ctx ends, the
-// rest is not sent and not returned. Moments count from start.
+// run returns when every request has finished. If ctx ends, it sends no more and returns
+// only those it sent. Times count from start.
 func (g *generator) run(ctx context.Context, start time.Time) []outcome {
 	outcomes := make([]outcome, g.count)
-	outstanding := make([]atomic.Int64, g.plan.places())
+	outstanding := make([]atomic.Int64, 1+g.plan.edges) // DNS, then each edge
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var asked sync.WaitGroup
-	defer asked.Wait()
+	var requests sync.WaitGroup
+	defer requests.Wait()
 	for n := range outcomes {
 		o := &outcomes[n]
 		o.intended = time.Duration(n) * time.Second / time.Duration(g.rate)
 		if !waitUntil(ctx, timer, start.Add(o.intended)) {
-			asked.Wait()
 			return outcomes[:n]
 		}
 		o.late = time.Since(start) - o.intended
 		j := g.plan.next()
 		o.job, o.entry, o.zone = j, j.edge, -1
-		places := &outstanding[1+j.edge]
-		if places.Add(1) > maxOutstanding {
-			places.Add(-1)
-			o.fail("not sent: too many requests are under way")
+		inFlight := &outstanding[1+j.edge]
+		if inFlight.Add(1) > maxOutstanding {
+			inFlight.Add(-1)
+			o.fail("not sent: too many requests in flight")
 			o.done = time.Since(start)
 			g.onDone(o)
 			continue
 		}
-		asked.Go(func() {
-			defer places.Add(-1)
+		requests.Go(func() {
+			defer inFlight.Add(-1)
 			if err := guard.Do(func() error { g.sender.send(ctx, j, o); return nil }); err != nil {
 				o.fail("the load generator failed: " + err.Error())
 			}
@@ -73,11 +65,10 @@ func (g *generator) run(ctx context.Context, start time.Time) []outcome {
 			g.onDone(o)
 		})
 	}
-	asked.Wait()
 	return outcomes
 }
 
-// waitUntil is false when ctx ended first.
+// waitUntil waits until at, reusing timer. It returns false if ctx ends first.
 func waitUntil(ctx context.Context, timer *time.Timer, at time.Time) bool {
 	left := time.Until(at)
 	if left <= 0 {
@@ -90,4 +81,9 @@ func waitUntil(ctx context.Context, timer *time.Timer, at time.Time) bool {
 	case <-timer.C:
 		return true
 	}
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	return waitUntil(ctx, time.NewTimer(d), time.Now().Add(d))
 }

@@ -30,6 +30,8 @@ func (s *stall) send(_ context.Context, _ job, o *outcome) {
 	o.zone = 0
 }
 
+func (s *stall) close() {}
+
 func oneLane() *planner {
 	return newPlanner(&Load{Streams: []Stream{{Via: ViaEdges, Share: 1}}, Mix: Mix{Untagged: 1}}, testTarget("az1"))
 }

@@ -9,21 +9,19 @@ import (
 )
 
 const (
-	// edgeRestartTime is how long an edge that was reverted may take before what
-	// enters it counts as entering a surviving edge again: it starts anew and
-	// reads its view of the federation.
+	// edgeRestartTime is how long an edge still counts as dead after its fault was reverted.
+	// It has to start and load the federation's state.
 	edgeRestartTime = 3 * time.Second
-	// quietPeriod is how long nothing must be touched before a fault counts as
-	// recovered from.
+	// quietPeriod is how long no request may be affected for a recovery to count.
 	quietPeriod = time.Second
-	// maxReasons bounds the reasons that are told apart.
+	// maxReasons limits the distinct failure reasons.
 	maxReasons = 50
 )
 
-// span is a stretch of a run.
+// span is an interval of a run.
 type span struct{ from, to time.Duration }
 
-// measurement is a run's raw material.
+// measurement is the raw data of a run.
 type measurement struct {
 	target   *Target
 	slow     time.Duration
@@ -32,20 +30,20 @@ type measurement struct {
 	end      time.Duration // of the load
 }
 
-// stepTimes is what became of one step.
+// stepTimes records when a step was injected and reverted.
 type stepTimes struct {
 	name        string
 	loses       []int // edges
 	begun       time.Duration
-	revertBegun time.Duration // when reverting began
-	revertDone  time.Duration // when it was reverted; 0: never within the load
+	revertBegun time.Duration
+	revertDone  time.Duration // zero until the revert has succeeded
 }
 
-// lostSpans are when each edge was lost to its clients.
+// lostSpans returns, for each edge, the intervals in which it was dead.
 func (m *measurement) lostSpans() [][]span {
 	lost := make([][]span, len(m.target.Edges))
 	for _, s := range m.steps {
-		to := time.Duration(1<<63 - 1)
+		to := report.Never
 		if s.revertDone > 0 {
 			to = s.revertDone + edgeRestartTime
 		}
@@ -56,18 +54,17 @@ func (m *measurement) lostSpans() [][]span {
 	return lost
 }
 
-// inDeadEdge reports a request that entered an edge while it was lost, or before,
-// and was still in it.
+// inDeadEdge reports whether a request's edge was dead at some time during the request.
 func inDeadEdge(o *outcome, lost [][]span) bool {
 	return o.entry >= 0 && slices.ContainsFunc(lost[o.entry], func(s span) bool { return o.intended < s.to && o.done > s.from })
 }
 
-// sums are what the checks go by, beyond the report's totals.
+// sums holds the report's totals and the other figures that the checks need.
 type sums struct {
 	report.Totals
 	fallbacks   int
-	p99         time.Duration // of what entered surviving edges
-	p99Untagged time.Duration // of what is untagged of it
+	p99         time.Duration // of requests to surviving edges
+	p99Untagged time.Duration // of the untagged ones among them
 	slowest     time.Duration
 	tooSlow     int // of Surviving: took longer than slow
 	late        time.Duration
@@ -80,7 +77,7 @@ func (m *measurement) sum() *sums {
 	lost := m.lostSpans()
 	needed := m.standbyNeeded()
 	latencies := make([]time.Duration, 0, len(m.outcomes))
-	var plain []time.Duration // latencies of untagged requests
+	var untaggedLatencies []time.Duration
 	lates := make([]time.Duration, 0, len(m.outcomes))
 	reason := func(text string) {
 		if _, known := s.Reasons[text]; !known && len(s.Reasons) >= maxReasons {
@@ -105,7 +102,7 @@ func (m *measurement) sum() *sums {
 			reason(o.wrong)
 		case o.failure != "" && dead:
 			s.InDeadEdge++
-			reason("in a lost edge: " + o.failure)
+			reason("in a dead edge: " + o.failure)
 		case o.failure != "":
 			s.Lost++
 			text := o.failure
@@ -125,49 +122,41 @@ func (m *measurement) sum() *sums {
 		}
 		latencies = append(latencies, o.latency())
 		if o.class == untagged {
-			plain = append(plain, o.latency())
+			untaggedLatencies = append(untaggedLatencies, o.latency())
 		}
 		if o.latency() > m.slow {
 			s.tooSlow++
 		}
 	}
 	slices.Sort(latencies)
-	slices.Sort(plain)
+	slices.Sort(untaggedLatencies)
 	slices.Sort(lates)
 	s.p99, s.slowest = quantile(latencies, 0.99), quantile(latencies, 1)
-	s.p99Untagged = quantile(plain, 0.99)
+	s.p99Untagged = quantile(untaggedLatencies, 0.99)
 	s.lateP99, s.late = quantile(lates, 0.99), quantile(lates, 1)
 	return s
 }
 
-// standbyNeeded is from when on DNS may answer standbys: all primaries were lost
-// at the same time. A standby may stay in while they come back.
+// standbyNeeded returns the time from which DNS may return a standby: when all primaries
+// were first dead together. The standby may stay in service while they recover.
 func (m *measurement) standbyNeeded() time.Duration {
-	never := time.Duration(1<<63 - 1)
-	lost := m.lostSpans()
-	var moments []time.Duration
-	for _, s := range m.steps {
-		moments = append(moments, s.begun)
-	}
-	slices.Sort(moments)
 	primaries := m.target.primaries()
 	if len(primaries) == 0 {
-		return 0 // there is nobody else
+		return 0
 	}
-	for _, at := range moments {
-		all := true
-		for _, edge := range primaries {
-			all = all && slices.ContainsFunc(lost[edge], func(s span) bool { return s.from <= at && at < s.to })
+	lost, needed := m.lostSpans(), report.Never
+	for _, step := range m.steps {
+		alive := func(edge int) bool {
+			return !slices.ContainsFunc(lost[edge], func(s span) bool { return s.from <= step.begun && step.begun < s.to })
 		}
-		if all {
-			return at
+		if !slices.ContainsFunc(primaries, alive) {
+			needed = min(needed, step.begun)
 		}
 	}
-	return never
+	return needed
 }
 
-// quantile is the smallest value of a sorted list that a share q of it does not
-// exceed (nearest rank); 0 for an empty one.
+// quantile returns the q-quantile of a sorted list by nearest rank, or 0 if it is empty.
 func quantile(sorted []time.Duration, q float64) time.Duration {
 	if len(sorted) == 0 {
 		return 0
@@ -176,7 +165,7 @@ func quantile(sorted []time.Duration, q float64) time.Duration {
 	return sorted[min(max(rank, 1), len(sorted))-1]
 }
 
-// buckets is the time line of the run.
+// buckets groups the requests by their scheduled time.
 func (m *measurement) buckets() []report.Bucket {
 	if len(m.outcomes) == 0 {
 		return nil
@@ -213,24 +202,19 @@ func (m *measurement) buckets() []report.Bucket {
 	return slices.DeleteFunc(all, func(b report.Bucket) bool { return b.Requests == 0 })
 }
 
-// recoveries says of each step that was broken how long it was felt, until it
-// was reverted or the next step began. A request counts by the moment at which it
-// was meant to enter: from a recovery on, all that enter are well. What was
-// under way before has its latency, and is in the totals when it was lost.
+// recoveries returns how long each step affected requests, up to its revert or the next
+// step. Requests count by their scheduled time: all that start after the recovery are
+// unaffected. Earlier ones still count in the latencies and the totals.
 func (m *measurement) recoveries() []report.Recovery {
 	steps := slices.Clone(m.steps)
 	slices.SortStableFunc(steps, func(a, b stepTimes) int { return cmp.Compare(a.begun, b.begun) })
 	lost := m.lostSpans()
 	var list []report.Recovery
 	for i, s := range steps {
-		to := m.end
-		if s.revertBegun > 0 {
-			to = min(to, s.revertBegun)
-		}
+		to := min(m.end, cmp.Or(s.revertBegun, m.end))
 		for _, next := range steps[i+1:] {
 			if next.begun > s.begun {
 				to = min(to, next.begun)
-				break
 			}
 		}
 		list = append(list, m.recovery(s.name, span{s.begun, to}, lost))
@@ -243,12 +227,12 @@ func (m *measurement) recovery(name string, during span, lost [][]span) report.R
 	quiet := max(during.from, during.to-min(quietPeriod, (during.to-during.from)/2))
 	for i := range m.outcomes {
 		o := &m.outcomes[i]
-		// What was under way at the fault was touched by it, too.
+		// Requests in flight at the injection count too.
 		if o.done <= during.from || o.intended >= during.to {
 			continue
 		}
 		bad := o.failure != "" || o.wrong != ""
-		// A server of DNS that is silent is waited for before anything enters.
+		// Time spent waiting for a silent DNS server counts for DNS, not for the edge.
 		if o.byDNS() && (bad || o.resolved > m.slow) {
 			r.DNS = max(r.DNS, o.intended-during.from)
 			r.Found = r.Found && o.intended < quiet

@@ -41,7 +41,7 @@ func TestSums(t *testing.T) {
 			request(0, 9*time.Second, ms, "late"),              // is to be back: lost
 			request(1, 4*time.Second, 150*ms, ""),              // slow
 			byDNS(-1, 4*time.Second, 900*ms, "dns: no server answers"),
-			byDNS(0, 4*time.Second, 900*ms, "no answer in time"),
+			byDNS(0, 4*time.Second, 900*ms, "timeout"),
 			byDNS(2, 4*time.Second, ms, ""), // a standby without need
 			post, wrong, fallback,
 		},
@@ -49,7 +49,7 @@ func TestSums(t *testing.T) {
 	s := m.sum()
 	want := report.Totals{Requests: 13, Surviving: 9, Idempotent: 8, Lost: 4, LostIdempotent: 3, InDeadEdge: 4, Wrong: 1, Premature: 1, Reasons: map[string]int{
 		"early": 1, "late": 1, "dns: no server answers": 1, "POST: connection reset": 1, wrong.wrong: 1,
-		"in a lost edge: in flight": 1, "in a lost edge: refused": 1, "in a lost edge: returning": 1, "in a lost edge: no answer in time": 1,
+		"in a dead edge: in flight": 1, "in a dead edge: refused": 1, "in a dead edge: returning": 1, "in a dead edge: timeout": 1,
 	}}
 	if !maps.Equal(s.Reasons, want.Reasons) {
 		t.Errorf("reasons %v, want %v", s.Reasons, want.Reasons)
@@ -116,7 +116,7 @@ func TestRecoveries(t *testing.T) {
 		want     []report.Recovery
 	}{
 		{"not felt", []stepTimes{lost}, []outcome{request(1, 4*second, ms, "")}, []report.Recovery{{Fault: "x", Begun: 3 * second, Found: true}}},
-		{"until the last touched entered", []stepTimes{lost}, []outcome{
+		{"until the last affected entered", []stepTimes{lost}, []outcome{
 			request(1, 3*second-10*ms, 300*ms, ""), request(1, 3100*ms, 900*ms, ""), request(1, 3200*ms, 20*ms, "x"), request(1, 3500*ms, 100*ms, ""),
 		}, []report.Recovery{{Fault: "x", Begun: 3 * second, InBand: 200 * ms, Found: true}}},
 		{"what was over before is not its doing", []stepTimes{lost}, []outcome{request(1, 2*second, 900*ms, "x")},
@@ -250,8 +250,8 @@ func TestChecks(t *testing.T) {
 	}{
 		{"idempotent requests lost;", func(f *findings) { f.LostIdempotent = 2 }},
 		{"requests lost;", func(f *findings) { f.Lost = 1 }},
-		{"answers of a wrong version;", func(f *findings) { f.Wrong = 1 }},
-		{"answers of a standby without need;", func(f *findings) { f.Premature = 1 }},
+		{"answers by a wrong version;", func(f *findings) { f.Wrong = 1 }},
+		{"premature standby answers;", func(f *findings) { f.Premature = 1 }},
 		{"permissive requests answered by the baseline;", func(f *findings) { f.fallbacks = 1 }},
 		{"p99 latency;", func(f *findings) { f.p99++ }},
 		{"p99 latency of untagged requests;", func(f *findings) { f.p99Untagged++ }},
@@ -274,7 +274,7 @@ func TestChecks(t *testing.T) {
 		}
 	}
 	if d.notJudged(true) != nil || !slices.Equal(d.notJudged(false), []string{
-		"answers of a standby without need: the target has no DNS", "recovery by DNS: the target has no DNS",
+		"premature standby answers: the target has no DNS", "recovery by DNS: the target has no DNS",
 	}) {
 		t.Errorf("not judged are %q", d.notJudged(false))
 	}

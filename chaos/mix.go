@@ -5,10 +5,9 @@ import (
 	"strings"
 )
 
-// class is what a request asks for.
+// class says which release a request asks for.
 type class uint8
 
-// The classes.
 const (
 	untagged class = iota
 	permissive
@@ -18,20 +17,21 @@ const (
 
 // job is one request to be sent.
 type job struct {
-	edge  int // index of the target's; -1: by DNS
+	edge  int // index into Target.Edges; -1: chosen by DNS
 	tls   bool
 	class class
 	post  bool
 }
 
-// planner deals jobs so that after any number of them each stream, edge, class
-// and method has had its share, to one or two requests exactly.
+// planner produces jobs so that each stream, edge, class and method always has its
+// share, to within two requests.
 type planner struct {
 	paths []loadPath
 	pick  roundRobin
+	edges int // of the target
 }
 
-// loadPath is one stream's part that goes to one edge, or to DNS.
+// loadPath is the part of a stream that goes to one edge, or via DNS.
 type loadPath struct {
 	edge    int
 	tls     bool
@@ -39,10 +39,10 @@ type loadPath struct {
 	posts   [classCount]roundRobin // of one class: GETs and POSTs
 }
 
-// newPlanner lays the load out over the edges of a target. A stream via DNS is
-// left out where the target has none.
+// newPlanner spreads the load over the target's edges. If the target has no DNS, it
+// skips the streams via DNS.
 func newPlanner(l *Load, t *Target) *planner {
-	p := new(planner)
+	p := &planner{edges: len(t.Edges)}
 	var shares []int
 	add := func(edge int, tls bool, share int) {
 		p.paths = append(p.paths, loadPath{edge: edge, tls: tls, classes: newRoundRobin(l.Mix.Untagged, l.Mix.Permissive, l.Mix.Strict)})
@@ -53,8 +53,7 @@ func newPlanner(l *Load, t *Target) *planner {
 	}
 	for _, s := range l.Streams {
 		if s.Via == ViaDNS {
-			if len(t.DNS.Servers) > 0 {
-				// As much finer as the edges of another stream divide it.
+			if t.hasDNS() {
 				add(-1, false, s.Share*shareUnit)
 			}
 			continue
@@ -73,10 +72,10 @@ func newPlanner(l *Load, t *Target) *planner {
 	return p
 }
 
-// shareUnit is how fine a stream's share is divided over its edges.
+// shareUnit scales a stream's share, so that it can be divided among edges.
 const shareUnit = 10_000
 
-// of is a zone's part of the stream.
+// of returns a zone's weight in the stream.
 func (s *Stream) of(zone string) int {
 	if len(s.Edges) == 0 {
 		return 1
@@ -90,19 +89,14 @@ func (p *planner) next() job {
 	return job{edge: l.edge, tls: l.tls, class: class(c), post: l.posts[c].next() == 1}
 }
 
-// roundRobin deals numbers in proportion to their weights and as evenly as can be
-// (smooth weighted round robin, as nginx has it).
+// roundRobin picks indexes by smooth weighted round robin, as nginx does.
 type roundRobin struct {
 	weights, current []int
 	total            int
 }
 
 func newRoundRobin(weights ...int) roundRobin {
-	w := roundRobin{weights: weights, current: make([]int, len(weights))}
-	for _, weight := range weights {
-		w.total += weight
-	}
-	return w
+	return roundRobin{weights: weights, current: make([]int, len(weights)), total: total(weights)}
 }
 
 func (w *roundRobin) next() int {
@@ -117,13 +111,13 @@ func (w *roundRobin) next() int {
 	return best
 }
 
-// describe is the load in words.
+// describe summarizes the load's streams and mix.
 func (l *Load) describe(t *Target) string {
 	var streams []string
 	for _, s := range l.Streams {
 		text := fmt.Sprintf("%d via %s", s.Share, s.Via)
 		switch {
-		case s.Via == ViaDNS && len(t.DNS.Servers) == 0:
+		case s.Via == ViaDNS && !t.hasDNS():
 			continue
 		case s.TLS:
 			text += " over TLS"
@@ -131,15 +125,6 @@ func (l *Load) describe(t *Target) string {
 		streams = append(streams, text)
 	}
 	m := l.Mix
-	return fmt.Sprintf("%s; untagged %d, tagged permissive %d, tagged strict %d; %d%% POST",
+	return fmt.Sprintf("weights %s; untagged %d, permissive %d, strict %d; %d%% POST",
 		strings.Join(streams, ", "), m.Untagged, m.Permissive, m.Strict, m.Posts)
-}
-
-// places is how many kinds of entry there are: DNS, and each edge up to the last.
-func (p *planner) places() int {
-	most := 0
-	for i := range p.paths {
-		most = max(most, 2+p.paths[i].edge)
-	}
-	return most
 }

@@ -2,19 +2,18 @@ package chaos
 
 import "time"
 
-// outcome is one request and what came of it. Moments count from the load's
-// beginning.
+// outcome is the result of one request. Times count from the start of the load.
 type outcome struct {
 	job
-	intended time.Duration // when it was meant to be sent
-	late     time.Duration // how much later the generator had it sent
+	intended time.Duration // the scheduled time
+	late     time.Duration // how much later the generator sent it
 	done     time.Duration
-	resolved time.Duration // how long DNS took to say where it enters
+	resolved time.Duration // duration of the DNS lookup
 	entry    int           // index of the edge that it entered; -1: none
-	zone     int           // index of the edge in whose zone it was answered; -1: not known
-	// failure is why it has no answer of an instance; "" when it has one.
+	zone     int           // index of the edge in the answering instance's zone; -1: unknown
+	// failure is the reason why no instance answered; "" on success.
 	failure string
-	// wrong: the answer is of a version that was not asked for.
+	// wrong describes an answer by a wrong version; "" for the right one.
 	wrong string
 	// fallback: a permissive request was answered by the baseline.
 	fallback bool
@@ -22,29 +21,20 @@ type outcome struct {
 
 func (o *outcome) latency() time.Duration { return o.done - o.intended }
 
-// took is the latency without what the generator itself was late, which no fault
-// is to blame for.
+// took returns the latency without the generator's own delay, which no fault caused.
 func (o *outcome) took() time.Duration { return o.latency() - o.late }
 
 func (o *outcome) byDNS() bool { return o.edge < 0 }
 
-func (o *outcome) fail(why string) { o.failure = why }
+func (o *outcome) fail(reason string) { o.failure = reason }
 
 // answeredBy judges the version of an answer.
 func (o *outcome) answeredBy(version string, r *Request) {
-	want := r.Baseline
-	switch o.class {
-	case untagged:
-	case permissive:
-		want = r.Permissive.Version
-		if version == r.Baseline && version != want {
-			o.fallback = true
-			return
-		}
-	case strict:
-		want = r.Strict.Version
-	}
-	if version != want {
+	switch want := r.release(o.class).Version; {
+	case version == want:
+	case o.class == permissive && version == r.Baseline:
+		o.fallback = true
+	default:
 		o.wrong = "answered by version " + version + " instead of " + want
 	}
 }

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// Plan returns what a run would do, for people: the load, the time line with
-// the real parts that it would hit, and what must hold. It checks what [Run]
-// checks, but for the target's state, and does nothing.
+// Plan describes what a run would do: the load, the timeline with the affected parts,
+// and the objectives. It validates like [Run], but does not contact the target.
 func Plan(o Options) (string, error) {
 	if err := o.validate(); err != nil {
 		return "", err
@@ -24,11 +23,15 @@ func Plan(o Options) (string, error) {
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("drill   %s: %s", d.Name, d.About)
 	line("target  %s: %s", o.Target.Name, o.Target.zones())
-	for _, note := range o.Target.Notes {
-		line("        %s", note)
+	if !o.Target.hasDNS() {
+		line("        %s", o.Target.Name+noDNSNote)
 	}
-	line("steady  %s: no request lost, at most 1%% over %s%s; else nothing is broken", d.Steady.For, d.Steady.Slow, noFallbacks(d))
-	line("load    %d requests/s for %s, %d in all: %s", rate, d.Load.Duration,
+	fallbacks := ""
+	if d.SLO.Fallbacks != nil {
+		fallbacks = ", no fallback to the baseline"
+	}
+	line("steady  required for %s before any fault: no request lost, at most 1%% over %s%s", d.Steady.For, d.Steady.Slow, fallbacks)
+	line("load    %d requests/s for %s, %d in total: %s", rate, d.Load.Duration,
 		requests(rate, d.Load.Duration), d.Load.describe(o.Target))
 	type entry struct {
 		at   time.Duration
@@ -39,18 +42,18 @@ func Plan(o Options) (string, error) {
 		for _, f := range faults[i] {
 			text := "inject " + f.String()
 			if len(s.Loses) > 0 {
-				text += " (what enters " + strings.Join(s.Loses, ", ") + " is counted apart)"
+				text += " (requests to the edge of " + strings.Join(s.Loses, ", ") + " are counted separately)"
 			}
 			entries = append(entries, entry{s.At, text})
-			entries = append(entries, entry{s.end(d.Load.Duration), "revert " + f.String()})
+			entries = append(entries, entry{s.At + cmp.Or(s.For, d.Load.Duration-s.At), "revert " + f.String()})
 		}
 	}
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.at, b.at) })
 	for _, e := range entries {
 		line("%7s %s", e.at, e.text)
 	}
-	line("budget  stops and reverts when %g%% of the requests are lost or answered wrongly", d.Budget)
-	dns := len(o.Target.DNS.Servers) > 0
+	line("budget  stops and reverts when %g%% of the requests are lost or answered by a wrong version", d.Budget)
+	dns := o.Target.hasDNS()
 	for _, c := range d.checks(&findings{sums: new(sums), dns: dns}) {
 		line("must    %s: %s", c.Name, c.Goal)
 	}
@@ -59,11 +62,4 @@ func Plan(o Options) (string, error) {
 		line("not judged: %s", what)
 	}
 	return b.String(), nil
-}
-
-func noFallbacks(d *Drill) string {
-	if d.SLO.Fallbacks == nil {
-		return ""
-	}
-	return ", no permissive request answered by the baseline"
 }

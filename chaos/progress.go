@@ -7,38 +7,39 @@ import (
 	"github.com/grayfed/grayfed/chaos/report"
 )
 
-// maxQueuedLines bounds what waits to be told while nobody reads.
+// maxQueuedLines limits the output that waits for a blocked terminal.
 const maxQueuedLines = 100
 
-// progressWriter tells how a run goes, by a goroutine of its own: a terminal that stands
-// still (Ctrl-S, a screen that is scrolled back) keeps nothing from being reverted.
+// progressWriter prints from its own goroutine, so that a blocked terminal (Ctrl-S,
+// scrollback) cannot delay a revert.
 type progressWriter struct {
 	queue   chan func()
-	dropped atomic.Int64 // for want of room; run says how many
+	dropped atomic.Int64 // because the queue was full
 }
 
-// enqueue has do called after what was said before.
-func (t *progressWriter) enqueue(do func()) {
+// enqueue queues a write, or drops it if the queue is full.
+func (w *progressWriter) enqueue(do func()) {
 	select {
-	case t.queue <- do:
+	case w.queue <- do:
 	default:
-		t.dropped.Add(1)
+		w.dropped.Add(1)
 	}
 }
 
-// enqueueIfIdle is say of what the next one replaces: never while anything waits.
-func (t *progressWriter) enqueueIfIdle(do func()) {
-	if len(t.queue) == 0 {
-		t.enqueue(do)
+// enqueueIfIdle queues a status update unless other output waits: the next one replaces
+// it.
+func (w *progressWriter) enqueueIfIdle(do func()) {
+	if len(w.queue) == 0 {
+		w.enqueue(do)
 	}
 }
 
-// run returns when the queue is closed and all of it is told.
-func (t *progressWriter) run(progress *report.Progress) {
-	for do := range t.queue {
+// run performs the queued writes until the queue is closed and empty.
+func (w *progressWriter) run(progress *report.Progress) {
+	for do := range w.queue {
 		do()
 	}
-	if n := t.dropped.Load(); n > 0 {
-		progress.Print(fmt.Sprintf("%d lines are left out: nobody read them in time", n))
+	if n := w.dropped.Load(); n > 0 {
+		progress.Print(fmt.Sprintf("%d lines of output were dropped because the terminal was blocked", n))
 	}
 }

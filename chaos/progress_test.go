@@ -40,7 +40,7 @@ func TestNobodyReads(t *testing.T) {
 		r := s.runner(t, testDrill(func(d *Drill) { d.Load.Duration, d.Faults[0].For, d.Budget = time.Hour, 0, 0.001 }))
 		r.options.Progress = report.NewProgress(terminal, true)
 		run, well := r.runOnce(t.Context(), 0)
-		if run = s.theRun(t, []*report.Run{run}, nil, report.Aborted); well || !strings.Contains(run.Reason, "error budget is burned") {
+		if run = s.theRun(t, []*report.Run{run}, nil, report.Aborted); well || !strings.Contains(run.Reason, "error budget is exhausted") {
 			t.Errorf("well %v, reason %q", well, run.Reason)
 		}
 	})
@@ -57,7 +57,7 @@ func TestProgressWriterDrops(t *testing.T) {
 	}
 	close(tell.queue)
 	tell.run(report.NewProgress(out, false))
-	if told != "01" || out.String() != "2 lines are left out: nobody read them in time\n" {
+	if told != "01" || out.String() != "2 lines of output were dropped because the terminal was blocked\n" {
 		t.Errorf("told %s, %q", told, out.String())
 	}
 }

@@ -8,55 +8,51 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 )
 
 const (
-	// dnsClients is how many clients with a cache of their own the stream via
-	// DNS stands for: one alone would send all to one edge at a time.
+	// dnsClients is the number of simulated clients, each with its own DNS cache. A single
+	// one would send everything to one edge at a time.
 	dnsClients = 16
 	// dnsTimeout is how long clients wait for one server before they ask the next.
 	dnsTimeout = 300 * time.Millisecond
 )
 
-// errNoDNS is what a client says that no server answers.
 var errNoDNS = errors.New("no server answers")
 
-// resolvers are the clients that go by DNS, in turn.
+// resolvers holds the simulated DNS clients, which take turns.
 type resolvers struct {
-	mu   sync.Mutex
-	turn int
+	turn atomic.Uint64
 	all  []*resolver
 }
 
-// next is the index of the edge that the next client goes to.
+// next returns the index of the edge that the next client resolves.
 func (r *resolvers) next(ctx context.Context) (edge int, err error) {
-	r.mu.Lock()
-	one := r.all[r.turn]
-	r.turn = (r.turn + 1) % len(r.all)
-	r.mu.Unlock()
-	return one.edge(ctx)
+	return r.all[(r.turn.Add(1)-1)%uint64(len(r.all))].edge(ctx)
 }
 
-// resolver is one client's, with its own cache. It honours the TTL, asks the
-// next server when one is silent, and stays with one that answers.
+// resolver is one client's DNS cache. It honours the TTL, tries the next server when one
+// fails, and stays with a server that answers.
 type resolver struct {
 	name    dnsmessage.Name
 	servers []string
 	edges   map[netip.Addr]int
-	timeout time.Duration // of a server before the next is asked
+	timeout time.Duration // per server
 
-	mu      sync.Mutex // held while it asks: the client's other requests wait, too
-	server  int        // index of the one that answered last
-	cached  int        // edge
+	mu      sync.Mutex // held during a query, so the client's other requests wait too
+	server  int        // index of the server that answered last
+	cached  int        // index of the edge
 	expires time.Time
 }
 
 func newResolvers(t *Target) (*resolvers, error) {
-	name, err := dnsmessage.NewName(withDot(t.DNS.Name))
+	name, err := dnsmessage.NewName(strings.TrimSuffix(t.DNS.Name, ".") + ".")
 	if err != nil {
 		return nil, fmt.Errorf("DNS name %q: %w", t.DNS.Name, err)
 	}
@@ -71,14 +67,7 @@ func newResolvers(t *Target) (*resolvers, error) {
 	return r, nil
 }
 
-func withDot(name string) string {
-	if name == "" || name[len(name)-1] != '.' {
-		return name + "."
-	}
-	return name
-}
-
-// addresses are the edges by what DNS answers for them.
+// addresses maps the addresses that DNS may return to edge indexes.
 func (t *Target) addresses() (map[netip.Addr]int, error) {
 	all := make(map[netip.Addr]int)
 	for n, e := range t.Edges {
@@ -90,7 +79,7 @@ func (t *Target) addresses() (map[netip.Addr]int, error) {
 			}
 			addr, err := netip.ParseAddr(u.Hostname())
 			if err != nil {
-				return nil, fmt.Errorf("edge of %s: its data URL has no IP address, so say in addresses what DNS answers for it", e.Zone)
+				return nil, fmt.Errorf(`edge of %s: its data URL has no IP address, so "addresses" must list what DNS returns for it`, e.Zone)
 			}
 			list = []netip.Addr{addr}
 		}
@@ -117,7 +106,7 @@ func (r *resolver) edge(ctx context.Context) (int, error) {
 		if err == nil {
 			edge, ok := r.edges[addr]
 			if !ok {
-				return 0, fmt.Errorf("answered %s, which is no edge of the target's", addr)
+				return 0, fmt.Errorf("answered %s, which is not an edge of the target", addr)
 			}
 			r.cached, r.expires = edge, time.Now().Add(ttl)
 			return edge, nil
@@ -128,7 +117,7 @@ func (r *resolver) edge(ctx context.Context) (int, error) {
 	return 0, last
 }
 
-// ask is one query for A, and for AAAA where there is no A.
+// ask queries a server for an A record, and for AAAA if there is none.
 func (r *resolver) ask(ctx context.Context, server string) (netip.Addr, time.Duration, error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "udp", server)
@@ -145,10 +134,10 @@ func (r *resolver) ask(ctx context.Context, server string) (netip.Addr, time.Dur
 			return addr, ttl, err
 		}
 	}
-	return netip.Addr{}, 0, errors.New("an empty answer")
+	return netip.Addr{}, 0, errors.New("empty answer")
 }
 
-// query returns the zero address for an answer without one.
+// query returns the first address of the response, or the zero address if it has none.
 func query(conn net.Conn, name dnsmessage.Name, kind dnsmessage.Type) (netip.Addr, time.Duration, error) {
 	id := uint16(rand.Uint32())
 	message := dnsmessage.Message{
@@ -167,38 +156,23 @@ func query(conn net.Conn, name dnsmessage.Name, kind dnsmessage.Type) (netip.Add
 		if err != nil {
 			return netip.Addr{}, 0, errNoDNS
 		}
-		if answered, addr, ttl, err := readAnswer(buffer[:n], id); answered {
-			return addr, ttl, err
+		var p dnsmessage.Parser
+		if header, err := p.Start(buffer[:n]); err == nil && header.Response && header.ID == id {
+			return firstAddress(&p, header.RCode)
 		}
 	}
-}
-
-// readAnswer takes the first address out of a response; answered is false for
-// what is none to the query.
-func readAnswer(data []byte, id uint16) (answered bool, addr netip.Addr, ttl time.Duration, err error) {
-	var p dnsmessage.Parser
-	if header, err := p.Start(data); err == nil && header.Response && header.ID == id {
-		addr, ttl, err := firstAddress(&p, header.RCode)
-		return true, addr, ttl, err
-	}
-	return false, addr, 0, nil
 }
 
 func firstAddress(p *dnsmessage.Parser, code dnsmessage.RCode) (addr netip.Addr, ttl time.Duration, err error) {
 	if code != dnsmessage.RCodeSuccess {
 		return addr, 0, fmt.Errorf("answered %s", code)
 	}
-	if err := p.SkipAllQuestions(); err != nil {
-		return addr, 0, errors.New("an ill-formed answer")
+	skipped := p.SkipAllQuestions()
+	answers, err := p.AllAnswers()
+	if skipped != nil || err != nil {
+		return addr, 0, errors.New("malformed answer")
 	}
-	for {
-		resource, err := p.Answer()
-		if errors.Is(err, dnsmessage.ErrSectionDone) {
-			return addr, 0, nil
-		}
-		if err != nil {
-			return addr, 0, errors.New("an ill-formed answer")
-		}
+	for _, resource := range answers {
 		ttl := time.Duration(resource.Header.TTL) * time.Second
 		switch body := resource.Body.(type) {
 		case *dnsmessage.AResource:
@@ -207,4 +181,5 @@ func firstAddress(p *dnsmessage.Parser, code dnsmessage.RCode) (addr netip.Addr,
 			return netip.AddrFrom16(body.AAAA).Unmap(), ttl, nil
 		}
 	}
+	return addr, 0, nil
 }

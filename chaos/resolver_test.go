@@ -143,7 +143,7 @@ func TestResolverRefuses(t *testing.T) {
 	}{
 		{"an error", failing(dnsmessage.RCodeServerFailure), "ServerFailure", deadlineOfTests},
 		{"an address that is no edge's", func(q dnsmessage.Message) [][]byte { return [][]byte{says(t, q, 1, "10.9.9.9")} }, "10.9.9.9", deadlineOfTests},
-		{"an empty answer", func(q dnsmessage.Message) [][]byte { return [][]byte{says(t, q, 1, "")} }, "empty", deadlineOfTests},
+		{"empty answer", func(q dnsmessage.Message) [][]byte { return [][]byte{says(t, q, 1, "")} }, "empty", deadlineOfTests},
 		{"nothing", func(dnsmessage.Message) [][]byte { return nil }, "no server answers", dnsTimeout},
 		{"what answers another query", func(q dnsmessage.Message) [][]byte { q.ID++; return [][]byte{says(t, q, 1, "10.0.0.1"), {1, 2}} }, "no server answers", dnsTimeout},
 	} {

@@ -26,7 +26,7 @@ type site struct {
 	tried  atomic.Int64 // breaks
 }
 
-var _ closingSender = (*site)(nil)
+var _ sender = (*site)(nil)
 
 // simulated has a test run by the clock of a bubble.
 func simulated(test func(*testing.T)) func(*testing.T) {

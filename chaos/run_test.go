@@ -139,13 +139,13 @@ func TestBudgetAborts(t *testing.T) {
 		runs, _, err := s.run(t.Context(), testDrill(func(d *Drill) {
 			d.Load.Duration, d.Faults[0].For, d.Budget = time.Hour, 0, 0.001
 		}), func(o *Options) { o.Runs = 3 })
-		if run := s.theRun(t, runs, err, report.Aborted); !strings.Contains(run.Reason, "error budget is burned") {
+		if run := s.theRun(t, runs, err, report.Aborted); !strings.Contains(run.Reason, "error budget is exhausted") {
 			t.Errorf("reason %q", run.Reason)
 		}
 	})
 }
 
-// TestStopReverts: told to stop in the middle, it reverts and runs no other.
+// TestStopReverts: interrupted in the middle, it reverts and runs no other.
 func TestStopReverts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
@@ -158,7 +158,7 @@ func TestStopReverts(t *testing.T) {
 			return h
 		}}
 		runs, _, err := s.run(ctx, testDrill(func(d *Drill) { d.Load.Duration, d.Faults[0].For = time.Hour, 0 }), func(o *Options) { o.Runs = 3 })
-		if run := s.theRun(t, runs, err, report.Aborted); run.Reason != "told to stop" || s.edges[0].failing.Load() {
+		if run := s.theRun(t, runs, err, report.Aborted); run.Reason != "interrupted" || s.edges[0].failing.Load() {
 			t.Errorf("reason %q", run.Reason)
 		}
 	})
@@ -182,7 +182,7 @@ func TestWhatGoesWrongIsReverted(t *testing.T) {
 				}
 				return nil
 			}
-		}, "reverted at the second try only: fail az1: not yet"},
+		}, "reverted only on the second attempt: fail az1: not yet"},
 	} {
 		t.Run(c.name, simulated(func(t *testing.T) {
 			s := newSite("az1", "az2")
@@ -237,8 +237,8 @@ func TestNeverHalfRun(t *testing.T) {
 			if err == nil {
 				s.target.Edges[1].Client = client
 			}
-		}, "the edge of az2 does not answer as it should"},
-		{"an edge that is not ready", func(s *site, _ *Drill) { s.edges[0].notReady.Store(true) }, "the edge of az1 does not answer as it should"},
+		}, "the edge of az2 is not ready"},
+		{"an edge that is not ready", func(s *site, _ *Drill) { s.edges[0].notReady.Store(true) }, "the edge of az1 is not ready"},
 		{"a fault that it cannot do", func(_ *site, d *Drill) { d.Faults[0].Do[0] = fault.Spec{Kind: "etcd-gone"} }, "faults[0].do[0]"},
 		{"a fault of the second step", func(_ *site, d *Drill) {
 			d.Faults = append(d.Faults, Step{At: 500 * ms, Do: []fault.Spec{{Kind: "freeze", Parts: []string{"az1/edge"}}}})
@@ -248,11 +248,11 @@ func TestNeverHalfRun(t *testing.T) {
 			s.target.DNS = DNS{Servers: []string{"127.0.0.1:9"}, Name: "gateway.test"}
 		}, "127.0.0.1"},
 		{"TLS that it has not", func(_ *site, d *Drill) { d.Load.Streams[0].TLS = true }, "no TLS listener"},
-		{"DNS that it has not", func(_ *site, d *Drill) { d.Load.Streams[0] = Stream{Via: ViaDNS, Share: 1} }, "all load goes by DNS"},
+		{"DNS that it has not", func(_ *site, d *Drill) { d.Load.Streams[0] = Stream{Via: ViaDNS, Share: 1} }, "all streams use DNS"},
 		{"no release", func(s *site, _ *Drill) { s.target.Request.Strict = Release{} }, "names no release"},
-		{"DNS that it is about", func(_ *site, d *Drill) { d.NeedsDNS = true }, "drill test is about DNS, and target test has none"},
-		{"a sign of nowhere", func(_ *site, d *Drill) { d.SLO.Detected.Of = []string{"az8"} }, "about zone az8, which is not one of the target's"},
-		{"more requests than there is memory for", func(_ *site, d *Drill) { d.Load.Rate, d.Load.Duration = 10_000, time.Hour }, "found 10000 requests/s for 1h0m0s, allowed 10000000 requests in all"},
+		{"DNS that it is about", func(_ *site, d *Drill) { d.NeedsDNS = true }, "drill test needs DNS, but target test has none"},
+		{"a sign of nowhere", func(_ *site, d *Drill) { d.SLO.Detected.Of = []string{"az8"} }, "slo.detected.of names zone az8, but the target has only az1, az2"},
+		{"more requests than there is memory for", func(_ *site, d *Drill) { d.Load.Rate, d.Load.Duration = 10_000, time.Hour }, "found 10000 requests/s for 1h0m0s, allowed 10000000 requests in total"},
 		{"an edge that keeps secrets", func(s *site, _ *Drill) { s.edges[1].secret.Store(true) }, "ask the edge of az2 for the edges"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -289,7 +289,7 @@ func TestSteadyStateIsAwaited(t *testing.T) {
 			t.Error(err)
 		}
 		s.edges[1].homeless.Store(true)
-		if err := r.steady(t.Context()); err == nil || !strings.Contains(err.Error(), "no instance of az2 answers, and some did before") {
+		if err := r.steady(t.Context()); err == nil || !strings.Contains(err.Error(), "no instance of az2 answers any more") {
 			t.Errorf("%v", err)
 		}
 		s.edges[1].homeless.Store(false)
@@ -304,7 +304,7 @@ func TestSteadyStateIsAwaited(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := r.begin(ctx); err == nil || !strings.Contains(err.Error(), "told to stop before anything was broken") {
+		if err := r.begin(ctx); err == nil || !strings.Contains(err.Error(), "interrupted before any fault was injected") {
 			t.Errorf("%v", err)
 		}
 	})
@@ -334,9 +334,9 @@ func TestPlan(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, words := range []string{
-		"drill   test: a test", "target  test: az1, az2", "load    50 requests/s for 1s, 50 in all: 1 via edges",
-		"  300ms inject fail az1 (what enters az1 is counted apart)\n  700ms revert fail az1\n",
-		"must    requests lost: at most 0%", "must    answers of a wrong version: 0", "budget  stops and reverts when 10%",
+		"drill   test: a test", "target  test: az1, az2", "load    50 requests/s for 1s, 50 in total: weights 1 via edges",
+		"  300ms inject fail az1 (requests to the edge of az1 are counted separately)\n  700ms revert fail az1\n",
+		"must    requests lost: at most 0%", "must    answers by a wrong version: 0", "budget  stops and reverts when 10%",
 		"must    detected by an edge: within 1m0s by gossip, about az1\n", "must    steady state again: within 3m0s\n",
 	} {
 		if !strings.Contains(text, words) {

@@ -27,7 +27,7 @@ func TestSettles(t *testing.T) {
 		s := newSite("az1", "az2")
 		runs, _, err := s.run(t.Context(), testDrill())
 		c := settled(s.theRun(t, runs, err, report.Passed))
-		if !c.OK || c.Goal != "within 3m0s" || !strings.Contains(c.Measured, " after the last reverting began") {
+		if !c.OK || c.Goal != "within 3m0s" || !strings.Contains(c.Measured, " after the last revert began") {
 			t.Errorf("%+v", c)
 		}
 
@@ -60,13 +60,13 @@ func TestSettlesLater(t *testing.T) {
 		if well := r.settle(t.Context(), run, reverted); !well || run.Verdict != report.Passed {
 			t.Errorf("%+v", run)
 		}
-		if c := settled(run); strings.Contains(c.Measured, "when the load had ended") {
+		if c := settled(run); strings.Contains(c.Measured, "at the end of the load") {
 			t.Errorf("it was not steady at once: %+v", c)
 		}
 	})
 }
 
-// TestStopWhileSettling: told to stop once all is reverted, the run is aborted.
+// TestStopWhileSettling: interrupted once all is reverted, the run is aborted.
 func TestStopWhileSettling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite("az1", "az2")
@@ -76,7 +76,7 @@ func TestStopWhileSettling(t *testing.T) {
 		stop := time.AfterFunc(50*ms, cancel)
 		defer stop.Stop()
 		run := &report.Run{Verdict: report.Passed}
-		if r.settle(ctx, run, time.Now()) || run.Verdict != report.Aborted || run.Reason != "told to stop" || settled(run).Name != "" {
+		if r.settle(ctx, run, time.Now()) || run.Verdict != report.Aborted || run.Reason != "interrupted" || settled(run).Name != "" {
 			t.Errorf("%+v", run)
 		}
 	})
@@ -105,8 +105,8 @@ func TestTooSlowToSettle(t *testing.T) {
 		want    report.Outcome
 	}{
 		{nil, report.Passed},
-		{&notSteadyError{errors.New("1 of 600 requests: x")}, report.Failed},
-		{&notSteadyError{errors.Join(&lateError{"late"}, errors.New("1 of 600 requests: x"))}, report.Broken},
+		{errors.New("1 of 600 requests: x"), report.Failed},
+		{errors.Join(&lateError{"late"}, errors.New("1 of 600 requests: x")), report.Broken},
 	} {
 		run := &report.Run{Verdict: report.Passed}
 		if well := r.judgeSettled(run, "1s", c.missing); well != (c.missing == nil) || run.Verdict != c.want || settled(run).OK != well {

@@ -13,133 +13,112 @@ import (
 )
 
 const (
-	// settleFirst is how long a target may take to be in its steady state
-	// before the first run, settleAgain after a run.
+	// settleFirst and settleAgain limit the wait for the steady state before the first run
+	// and after each run.
 	settleFirst = 30 * time.Second
 	settleAgain = 3 * time.Minute
-	// callTimeout bounds one question to an edge.
+	// callTimeout limits one API call.
 	callTimeout = 5 * time.Second
 )
 
-// preflight asks every edge and every DNS server, and names those that do not.
+// preflight checks that every edge is ready and every DNS server answers.
 func preflight(ctx context.Context, t *Target) error {
 	var errs []error
 	for _, e := range t.Edges {
 		limited, cancel := context.WithTimeout(ctx, callTimeout)
 		if err := e.Client.Ready(limited); err != nil {
-			errs = append(errs, fmt.Errorf("the edge of %s does not answer as it should: %w", e.Zone, err))
+			errs = append(errs, fmt.Errorf("the edge of %s is not ready: %w", e.Zone, err))
 		}
 		cancel()
 	}
-	if len(t.DNS.Servers) > 0 {
+	if t.hasDNS() {
 		all, err := newResolvers(t)
 		if err != nil {
 			return errors.Join(append(errs, err)...)
 		}
 		for _, server := range t.DNS.Servers {
 			if _, _, err := all.all[0].ask(ctx, server); err != nil {
-				errs = append(errs, fmt.Errorf("the DNS server %s does not answer as it should for %s: %w", server, t.DNS.Name, err))
+				errs = append(errs, fmt.Errorf("DNS server %s does not resolve %s: %w", server, t.DNS.Name, err))
 			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// notSteadyError says what does not hold in a steady state that was waited for.
-type notSteadyError struct{ err error }
-
-func (e *notSteadyError) Error() string { return e.err.Error() }
-
-// Unwrap returns what does not hold.
-func (e *notSteadyError) Unwrap() error { return e.err }
-
-// awaitSteady loads the target and breaks nothing until its steady state holds,
-// for at most patience. It returns from when on it held, and whether it did when
-// it was looked at first. Its error is a notSteadyError, or why ctx ended.
-func (r *runner) awaitSteady(ctx context.Context, patience time.Duration) (since time.Time, atOnce bool, err error) {
-	limited, cancel := context.WithTimeout(ctx, patience)
+// awaitSteady sends load until the steady state holds. It returns since when it has held, and
+// whether it held at the first attempt. At the timeout, the error lists the violations.
+// Callers must check ctx first.
+func (r *runner) awaitSteady(ctx context.Context, timeout time.Duration) (since time.Time, atOnce bool, err error) {
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for told := false; ; told = true {
+	for first := true; ; first = false {
 		since = time.Now()
 		err := r.steady(limited)
-		if ctx.Err() != nil {
-			return since, false, context.Cause(ctx)
+		if err != nil && first && ctx.Err() == nil {
+			r.options.Progress.Print("not yet: " + err.Error())
 		}
-		if err == nil {
-			return since, !told, nil
-		}
-		if !told {
-			r.options.Progress.Print("not yet: " + strings.ReplaceAll(err.Error(), "\n", "; "))
-		}
-		select {
-		case <-limited.Done():
-			if ctx.Err() != nil {
-				return since, false, context.Cause(ctx)
-			}
-			return since, false, &notSteadyError{err}
-		case <-time.After(time.Second):
+		if err == nil || !sleep(limited, time.Second) {
+			return since, first, err
 		}
 	}
 }
 
-// lateError says that this machine was too slow to tell.
-type lateError struct{ what string }
+// lateError means that the load generator's machine was too slow for a valid measurement.
+type lateError struct{ reason string }
 
-func (e *lateError) Error() string { return e.what }
+func (e *lateError) Error() string { return e.reason }
 
 // begin waits for the steady state before the first run.
 func (r *runner) begin(ctx context.Context) error {
 	r.options.Progress.Print(fmt.Sprintf("waiting for the steady state to hold for %s", r.drill.Steady.For))
 	_, _, err := r.awaitSteady(ctx, settleFirst)
-	if missing := new(notSteadyError); errors.As(err, &missing) {
-		return fmt.Errorf("the target is not in its steady state, so nothing was broken: %w", err)
+	if ctx.Err() != nil {
+		return fmt.Errorf("interrupted before any fault was injected: %w", context.Cause(ctx))
 	}
 	if err != nil {
-		return fmt.Errorf("told to stop before anything was broken: %w", err)
+		return fmt.Errorf("the target is not in its steady state, so no fault was injected: %w", err)
 	}
 	return nil
 }
 
-// settle waits until the steady state holds again after a run, whose last
-// reverting began at reverted, and adds that to what is judged. No other run may
-// follow one after which it does not hold.
-func (r *runner) settle(ctx context.Context, run *report.Run, reverted time.Time) (well bool) {
+// settle waits for the steady state after a run and adds the result to the checks.
+// reverted is when the last revert began. It reports whether the steady state holds.
+func (r *runner) settle(ctx context.Context, run *report.Run, reverted time.Time) (ok bool) {
 	r.options.Progress.Print(fmt.Sprintf("waiting for the steady state to hold again for %s", r.drill.Steady.For))
 	since, atOnce, err := r.awaitSteady(ctx, r.settleTimeout)
-	if missing := new(notSteadyError); err != nil && !errors.As(err, &missing) {
+	if ctx.Err() != nil {
 		run.Verdict, run.Reason = stopped(ctx)
 		return false
 	}
-	took := round(since.Sub(reverted)) + " after the last reverting began"
+	took := round(since.Sub(reverted)) + " after the last revert began"
 	if atOnce {
-		took = "when the load had ended, " + took
+		took = "at the end of the load, " + took
 	}
 	return r.judgeSettled(run, took, err)
 }
 
-// judgeSettled adds the check; missing is nil for a state that holds. Where this
-// machine was too slow to tell, the target is not to blame.
-func (r *runner) judgeSettled(run *report.Run, took string, missing error) (well bool) {
+// judgeSettled adds the check of settle. missing lists the violations of the steady
+// state. If the load generator was late, the run counts as broken instead of failed.
+func (r *runner) judgeSettled(run *report.Run, took string, missing error) (ok bool) {
 	check := report.Check{Name: steadyAgain, Goal: "within " + r.settleTimeout.String(), Measured: took, OK: missing == nil}
 	if missing != nil {
 		check.Measured = "not yet: " + strings.ReplaceAll(missing.Error(), "\n", "; ")
 	}
 	run.Checks = append(run.Checks, check)
 	if late := new(lateError); errors.As(missing, &late) {
-		run.Verdict, run.Reason = report.Broken, late.what
+		run.Verdict, run.Reason = report.Broken, late.reason
 	} else if missing != nil && run.Verdict == report.Passed {
 		run.Verdict = report.Failed
 	}
 	return missing == nil
 }
 
-// steadyAgain is the check that settle makes.
+// steadyAgain is the name of settle's check.
 const steadyAgain = "steady state again"
 
-// steady loads the target for as long as its steady state must hold, and says
-// what does not.
+// steady sends load for the duration of the steady state and returns the violations.
 func (r *runner) steady(ctx context.Context) error {
-	// It ends by itself: what is asked must not be cut short by patience.
+	// Ignore the end of ctx: cancelled requests would count as violations.
 	g := r.generator(r.drill.Steady.For, func(*outcome) {})
 	outcomes := g.run(context.WithoutCancel(ctx), time.Now())
 	m := measurement{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, end: r.drill.Steady.For}
@@ -153,22 +132,22 @@ func (r *runner) steady(ctx context.Context) error {
 	}
 	for _, edge := range r.target.primaries() {
 		if !m.inDNS(edge) {
-			errs = append(errs, fmt.Errorf("DNS does not answer the edge of %s", r.target.Edges[edge].Zone))
+			errs = append(errs, fmt.Errorf("DNS does not return the edge of %s", r.target.Edges[edge].Zone))
 		}
 	}
 	if s.Premature > 0 {
-		errs = append(errs, fmt.Errorf("DNS answers a standby, %d times", s.Premature))
+		errs = append(errs, fmt.Errorf("DNS sent %d requests to a standby", s.Premature))
 	}
 	if s.tooSlow*100 > s.Surviving {
 		errs = append(errs, fmt.Errorf("%d of %d requests took longer than %s", s.tooSlow, s.Surviving, r.drill.Steady.Slow))
 	}
 	if r.drill.SLO.Fallbacks != nil && s.fallbacks > 0 {
-		errs = append(errs, fmt.Errorf("the baseline answers permissive requests, %d times", s.fallbacks))
+		errs = append(errs, fmt.Errorf("the baseline answers permissive requests (%d of them)", s.fallbacks))
 	}
 	answers := m.answers()
 	for zone, n := range r.answers {
-		if n*fewest >= total(r.answers) && answers[zone] == 0 {
-			errs = append(errs, fmt.Errorf("no instance of %s answers, and some did before", r.target.Edges[zone].Zone))
+		if n*100 >= minZonePercent*total(r.answers) && answers[zone] == 0 {
+			errs = append(errs, fmt.Errorf("no instance of %s answers any more", r.target.Edges[zone].Zone))
 		}
 	}
 	if len(errs) == 0 && r.answers == nil {
@@ -177,11 +156,11 @@ func (r *runner) steady(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// fewest is of how many answers in the first steady state one must have come
-// from a zone for it to be missed later: fewer may have been chance.
-const fewest = 20
+// minZonePercent is the share of responses in the first steady state from which a zone is
+// expected to answer in later ones. A smaller share may have been chance.
+const minZonePercent = 5
 
-// answers counts them by the zone of the instance.
+// answers counts the responses by the instance's zone.
 func (m *measurement) answers() []int {
 	counts := make([]int, len(m.target.Edges))
 	for i := range m.outcomes {
@@ -200,15 +179,8 @@ func total(counts []int) int {
 	return sum
 }
 
-// inDNS is also true of a load that does not go by DNS.
+// inDNS reports whether DNS sent any request to the edge, or no request used DNS.
 func (m *measurement) inDNS(edge int) bool {
-	went := false
-	for i := range m.outcomes {
-		o := &m.outcomes[i]
-		if o.byDNS() && o.entry == edge {
-			return true
-		}
-		went = went || o.byDNS()
-	}
-	return !went
+	resolved := slices.ContainsFunc(m.outcomes, func(o outcome) bool { return o.byDNS() && o.entry == edge })
+	return resolved || !slices.ContainsFunc(m.outcomes, func(o outcome) bool { return o.byDNS() })
 }

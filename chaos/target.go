@@ -6,50 +6,47 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// Target is what a drill runs against. Target files and the labs make one.
+// Target is the federation that a drill runs against, from a target file or a lab.
 type Target struct {
 	Name  string
-	Edges []Edge
+	Edges []Edge // at least one
 	DNS   DNS
-	// Roots are whom the load trusts on TLS listeners; nil: the system's.
+	// Roots verifies the TLS listeners. Defaults to the system's roots.
 	Roots *x509.CertPool
 	// Request is what the load sends.
 	Request Request
-	// Faults does the faults, as fault.New takes it.
+	// Faults is the target argument of fault.New.
 	Faults any
-	// Notes are said before the first run.
-	Notes []string
 
-	mayEnd bool          // by itself, which ends the context of who uses it
-	sender closingSender // of the load; nil: a client of its own
+	mayEnd bool   // it can end by itself, which cancels the run with errTargetEnded
+	sender sender // replaces the HTTP client in tests
 }
 
-// errTargetEnded is why a run's context ends when its target has ended by
-// itself.
-var errTargetEnded = errors.New("the target has ended, and what was broken is gone with it")
+var errTargetEnded = errors.New("the target has ended, so no fault is left to revert")
+
+const noDNSNote = " has no DNS: all requests go directly to the edges, and DNS checks are skipped"
 
 // Edge is one edge of a target.
 type Edge struct {
 	Zone string
-	// Data is the URL of its data listener, TLS that of its TLS data listener,
-	// "" when it has none.
+	// Data and TLS are the URLs of its data listeners. TLS may be empty.
 	Data, TLS string
-	// Addresses are what DNS may answer for it. Empty: the host of Data.
+	// Addresses are the addresses that DNS returns for it. Defaults to the host of Data.
 	Addresses []netip.Addr
-	// Standby: DNS is to answer it only when no other can serve.
+	// Standby means that DNS may return it only when no primary can serve.
 	Standby bool
 	Client  Client
 }
 
-// Client asks an edge what drills must know of it, as [api.Client] does.
+// Client is the part of [api.Client] that drills use.
 type Client interface {
 	Ready(ctx context.Context) error
 	Federation(ctx context.Context) (*api.Federation, error)
@@ -63,69 +60,66 @@ var _ Client = (*api.Client)(nil)
 
 // DNS is where clients of the target find its edges.
 type DNS struct {
-	Servers []string // ip:port; none: the target has no DNS
-	Name    string   // that clients ask for
+	Servers []string `yaml:"servers"` // ip:port; empty if the target has no DNS
+	Name    string   `yaml:"name"`    // that clients resolve
 }
 
-// Request is what the load sends and how it knows who answered.
+// Request describes the load's requests and how to identify the instance that answers.
 type Request struct {
-	Path string
-	Host string // "": the edge's own
-	// Baseline is the version that answers what has no tag.
-	Baseline           string
-	Permissive, Strict Release
-	// VersionHeader and ZoneHeader are of responses; "": the keys version and
-	// zone of a JSON body.
-	VersionHeader, ZoneHeader string
+	Path       string  `yaml:"path"`
+	Host       string  `yaml:"host"`     // defaults to the edge's address
+	Baseline   string  `yaml:"baseline"` // the version that answers untagged requests
+	Permissive Release `yaml:"permissive"`
+	Strict     Release `yaml:"strict"`
+	// VersionHeader and ZoneHeader name response headers. Without them, the keys version and
+	// zone of a JSON body are used.
+	VersionHeader string `yaml:"version_header"`
+	ZoneHeader    string `yaml:"zone_header"`
 }
 
-// Release is a release that a drill sends requests for.
-type Release struct{ Tag, Version string }
+// Release is a release tag and the version that must answer it.
+type Release struct {
+	Tag     string `yaml:"tag"`
+	Version string `yaml:"version"`
+}
 
-// check reports a target that cannot take the load of a drill.
+func (r *Request) release(c class) Release {
+	return [classCount]Release{untagged: {Version: r.Baseline}, permissive: r.Permissive, strict: r.Strict}[c]
+}
+
+func (t *Target) hasDNS() bool { return len(t.DNS.Servers) != 0 }
+
+// check verifies that the target has the zones, listeners and releases that a drill uses.
 func (t *Target) check(d *Drill) error {
 	var errs []error
 	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	for _, e := range t.Edges {
-		for _, text := range []string{e.Data, e.TLS} {
-			if u, err := url.Parse(text); text != "" && (err != nil || u.Hostname() == "") {
-				fail("edge %s: found URL %q, allowed http://host:port or https://host:port", e.Zone, text)
+	checkZones := func(key string, zones []string) {
+		for _, zone := range zones {
+			if t.zone(zone) < 0 {
+				fail("%s names zone %s, but the target has only %s", key, zone, t.zones())
 			}
 		}
 	}
-	known := func(zone string) bool { return t.zone(zone) >= 0 }
 	for _, s := range d.Load.Streams {
-		for zone := range s.Edges {
-			if !known(zone) {
-				fail("the load goes to zone %s, which is not one of the target's: %s", zone, t.zones())
-			}
-		}
+		checkZones("load.streams", slices.Sorted(maps.Keys(s.Edges)))
 		for _, e := range t.Edges {
-			if wanted := len(s.Edges) == 0 || s.Edges[e.Zone] > 0; s.TLS && wanted && e.TLS == "" {
-				fail("the load goes over TLS, and the edge of %s has no TLS listener", e.Zone)
+			if s.TLS && s.of(e.Zone) > 0 && e.TLS == "" {
+				fail("the load uses TLS, but the edge of %s has no TLS listener", e.Zone)
 			}
 		}
 	}
 	for _, s := range d.Faults {
-		for _, zone := range s.Loses {
-			if !known(zone) {
-				fail("a fault loses zone %s, which is not one of the target's: %s", zone, t.zones())
-			}
-		}
+		checkZones("faults.loses", s.Loses)
 	}
-	for _, zone := range d.SLO.Detected.Of {
-		if !known(zone) {
-			fail("a sign is waited for about zone %s, which is not one of the target's: %s", zone, t.zones())
-		}
-	}
-	if dns := len(t.DNS.Servers) > 0; !dns && d.NeedsDNS {
-		fail("drill %s is about DNS, and target %s has none", d.Name, t.Name)
+	checkZones("slo.detected.of", d.SLO.Detected.Of)
+	if dns := t.hasDNS(); !dns && d.NeedsDNS {
+		fail("drill %s needs DNS, but target %s has none", d.Name, t.Name)
 	} else if !dns && !slices.ContainsFunc(d.Load.Streams, func(s Stream) bool { return s.Via == ViaEdges }) {
-		fail("all load goes by DNS, and the target has none")
+		fail("all streams use DNS, but the target has none")
 	}
 	m := d.Load.Mix
 	if m.Permissive > 0 && t.Request.Permissive.Tag == "" || m.Strict > 0 && t.Request.Strict.Tag == "" {
-		fail("the load has tagged requests, and the target names no release for them")
+		fail("the load has tagged requests, but the target names no release for them")
 	}
 	return errors.Join(errs...)
 }
@@ -142,7 +136,7 @@ func (t *Target) zones() string {
 	return strings.Join(names, ", ")
 }
 
-// primaries are the edges that are no standbys.
+// primaries returns the indexes of the edges that are not standbys.
 func (t *Target) primaries() []int {
 	var list []int
 	for i, e := range t.Edges {

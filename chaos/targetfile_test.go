@@ -67,9 +67,11 @@ func TestReadTarget(t *testing.T) {
 	}
 	for _, c := range []struct{ name, replace, with, says string }{
 		{"unknown field", "standby: true", "stand_by: true", "staging.yaml:4: field stand_by not found"},
-		{"unknown kind", "kill:", "explode:", "staging.yaml:15: faults.explode: is no kind of fault"},
-		{"nothing reverts", `revert: ["true"]`, "revert: []", "staging.yaml:15: faults.kill.revert: is empty: what is broken must be reverted"},
+		{"unknown kind", "kill:", "explode:", "staging.yaml:15: faults.explode: is not a kind of fault"},
+		{"nothing reverts", `revert: ["true"]`, "revert: []", "staging.yaml:15: faults.kill.revert: is empty: every fault needs a command that reverts it"},
 		{"no inject", `inject: ["true"]`, "inject: []", "faults.kill.inject: is empty"},
+		{"old key for inject", "inject:", "break:", "staging.yaml:15: field break was renamed to inject"},
+		{"old key for revert", "revert:", "mend:", "staging.yaml:15: field mend was renamed to revert"},
 		{"endless", "timeout: 5s", "timeout: 1h", "faults.kill.timeout"},
 		{"no URL", "http://203.0.113.3:8081", "203.0.113.3:8081", "staging.yaml:4: edges[1].data: found"},
 		{"zone twice", "zone: az3", "zone: az1", "edges[1].zone"},
@@ -204,7 +206,7 @@ func TestCommandIsBounded(t *testing.T) {
 	dir := t.TempDir()
 	// The child of the shell would make a file when it lived and saw the other.
 	f := shell(t, "(until test -e "+dir+"/go; do sleep 0.05; done; touch "+dir+"/late) & wait", "true", 100*time.Millisecond)
-	if err := f.Inject(t.Context()); err == nil || !strings.Contains(err.Error(), "not done within 100ms") {
+	if err := f.Inject(t.Context()); err == nil || !strings.Contains(err.Error(), "timed out after 100ms") {
 		t.Errorf("%v", err)
 	}
 	f = shell(t, "touch "+dir+"/go; sleep 0.8; test ! -e "+dir+"/late", "true", time.Minute)

@@ -16,42 +16,42 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// revertTimeout bounds the reverting of one fault: a whole zone may have to start.
+// revertTimeout limits the revert of one fault. A whole zone may have to start.
 const revertTimeout = 90 * time.Second
 
-// timeline breaks and reverts the steps of one run.
+// timeline injects and reverts the steps of one run.
 type timeline struct {
-	steps []*liveStep
-	start time.Time
-	// note is told what happens.
-	note func(string)
-	// lost are when each edge was lost to its clients, as far as is known yet.
-	lost atomic.Pointer[[][]span]
-
-	mu     sync.Mutex // guards what the steps note of themselves
 	target *Target
+	steps  []*liveStep
+	faults []*liveFault // of all steps
+	start  time.Time
+	note   func(string)             // prints an event
+	lost   atomic.Pointer[[][]span] // when each edge was dead, as known so far
+
+	mu sync.Mutex // guards the steps' times and the faults' begun
 }
 
-// liveStep is a step and how far it is.
+// liveStep is a step with its progress.
 type liveStep struct {
 	Step
 	faults []*liveFault
 	times  stepTimes
 }
 
-// liveFault is a fault of a step and how far it is.
+// liveFault is a fault with its progress. While the load runs, only its step's goroutine uses
+// the fields other than begun.
 type liveFault struct {
 	fault.Fault
 	mark     report.Mark
-	begun    bool  // so that there may be something to revert
-	verified bool  // whether it took effect
-	noEffect error // it had no effect
+	begun    bool // there may be something to revert
+	verified bool
+	noEffect error // the result of verify
 }
 
-// otherBinary is what a drill calls the other version of the program.
+// otherBinary stands for Options.Binary in a drill.
 const otherBinary = "other"
 
-// build makes the faults of run n of a drill and breaks none of them.
+// build creates the faults of run n without injecting them.
 func (o *Options) build(n int) ([][]fault.Fault, error) {
 	var all [][]fault.Fault
 	var errs []error
@@ -67,7 +67,6 @@ func (o *Options) build(n int) ([][]fault.Fault, error) {
 			f, err := fault.New(spec, o.Target.Faults)
 			if err != nil {
 				errs = append(errs, fmt.Errorf("drill %s, faults[%d].do[%d], target %s: %w", o.Drill.Name, i, j, o.Target.Name, err))
-				continue
 			}
 			faults = append(faults, f)
 		}
@@ -89,24 +88,26 @@ func newTimeline(d *Drill, t *Target, faults [][]fault.Fault, start time.Time, n
 		for _, zone := range s.Loses {
 			step.times.loses = append(step.times.loses, t.zone(zone))
 		}
-		l.steps = append(l.steps, step)
+		l.steps, l.faults = append(l.steps, step), append(l.faults, step.faults...)
 	}
-	l.publish()
+	l.update(func() {})
 	return l
 }
 
-// begun reports a step part of which may be broken, or was. The caller holds mu,
-// or nothing runs.
+// begun reports whether injection has started. While steps run, the caller holds mu.
 func (s *liveStep) begun() bool { return len(s.faults) > 0 && s.faults[0].begun }
 
-// publish renews lost. The caller holds mu, or nothing runs yet.
-func (l *timeline) publish() {
+// update changes the state that mu guards and recomputes lost.
+func (l *timeline) update(change func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	change()
 	m := measurement{target: l.target, steps: l.begunSteps()}
 	lost := m.lostSpans()
 	l.lost.Store(&lost)
 }
 
-// begunSteps are the steps that have begun. The caller holds mu, or nothing runs.
+// begunSteps returns the steps that have begun. While steps run, the caller holds mu.
 func (l *timeline) begunSteps() []stepTimes {
 	var list []stepTimes
 	for _, s := range l.steps {
@@ -117,7 +118,7 @@ func (l *timeline) begunSteps() []stepTimes {
 	return list
 }
 
-// activeFaults names what is broken.
+// activeFaults returns the names of the steps that have begun and are not reverted.
 func (l *timeline) activeFaults() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,21 +131,18 @@ func (l *timeline) activeFaults() []string {
 	return list
 }
 
-// marks are the faults that have begun. Nothing may run any more.
+// marks returns the faults that have begun. No step may be running.
 func (l *timeline) marks() []report.Mark {
 	var list []report.Mark
-	for _, s := range l.steps {
-		for _, f := range s.faults {
-			if f.begun {
-				list = append(list, f.mark)
-			}
+	for _, f := range l.faults {
+		if f.begun {
+			list = append(list, f.mark)
 		}
 	}
 	return list
 }
 
-// lastRevert is when the last reverting began, or where there was none, now.
-// Nothing may run any more.
+// lastRevert returns when the last revert began, or else now. No step may be running.
 func (l *timeline) lastRevert() time.Duration {
 	var last time.Duration
 	for _, s := range l.steps {
@@ -155,73 +153,43 @@ func (l *timeline) lastRevert() time.Duration {
 
 func (l *timeline) now() time.Duration { return time.Since(l.start) }
 
-// run breaks and reverts each step at its time and returns when all are done or
-// ctx ends. The first error ends it through stop.
-func (l *timeline) run(ctx context.Context, stop context.CancelCauseFunc) {
-	var running sync.WaitGroup
-	for _, s := range l.steps {
-		running.Go(func() {
-			if err := guard.Do(func() error { return l.play(ctx, s) }); err != nil && ctx.Err() == nil {
-				stop(err)
-			}
-		})
-	}
-	running.Wait()
-}
-
+// play injects and reverts a step on schedule, until ctx ends.
 func (l *timeline) play(ctx context.Context, s *liveStep) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	if !waitUntil(ctx, timer, l.start.Add(s.At)) {
 		return nil
 	}
-	for j, f := range s.faults {
-		if err := l.injectOne(ctx, s, f, j == 0); err != nil {
-			return err
+	for _, f := range s.faults {
+		l.update(func() {
+			f.begun, f.mark.Begun = true, l.now()
+			s.times.begun = s.faults[0].mark.Begun
+		})
+		l.note("inject: " + f.String())
+		if err := f.Inject(ctx); err != nil {
+			f.mark.Error = err.Error()
+			return fmt.Errorf("inject %s: %w", f, err)
 		}
+		f.mark.Injected = l.now()
 	}
 	if s.For == 0 || !waitUntil(ctx, timer, l.start.Add(s.At+s.For)) {
 		return nil
 	}
-	l.askEffects(ctx, s)
+	l.verify(ctx, s.faults)
 	if ctx.Err() != nil {
-		return nil // who ended it asks what is left to ask, and reverts
+		return nil // runOnce verifies and reverts what is left
 	}
 	return l.revertStep(ctx, s)
 }
 
-func (l *timeline) injectOne(ctx context.Context, s *liveStep, f *liveFault, first bool) error {
-	l.mu.Lock()
-	f.begun, f.mark.Begun = true, l.now()
-	if first {
-		s.times.begun = f.mark.Begun
-		l.publish()
-	}
-	l.mu.Unlock()
-	l.note("inject: " + f.String())
-	err := f.Inject(ctx)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err != nil {
-		f.mark.Error = err.Error()
-		return fmt.Errorf("inject %s: %w", f, err)
-	}
-	f.mark.Injected = l.now()
-	return nil
-}
-
-// revertStep reverts what was begun and is not reverted; it goes on after an error.
+// revertStep reverts a step's active faults. It continues after errors.
 func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 	var errs []error
 	for _, f := range s.faults {
 		if !f.begun || f.mark.Reverted > 0 {
 			continue
 		}
-		l.mu.Lock()
-		if s.times.revertBegun == 0 {
-			s.times.revertBegun = l.now()
-		}
-		l.mu.Unlock()
+		l.update(func() { s.times.revertBegun = cmp.Or(s.times.revertBegun, l.now()) })
 		l.note("revert: " + f.String())
 		limited, cancel := context.WithTimeout(ctx, revertTimeout)
 		err := guard.Do(func() error { return f.Revert(limited) })
@@ -229,7 +197,6 @@ func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 		if err != nil && ctx.Err() == nil {
 			l.note(fmt.Sprintf("not reverted: %s: %v", f, err))
 		}
-		l.mu.Lock()
 		if err != nil {
 			f.mark.Error = err.Error()
 			errs = append(errs, &NotRevertedError{Fault: f.String(), Err: err})
@@ -239,20 +206,15 @@ func (l *timeline) revertStep(ctx context.Context, s *liveStep) error {
 				f.mark.Error = f.noEffect.Error()
 			}
 		}
-		l.mu.Unlock()
 	}
-	if len(errs) > 0 {
-		return errors.Join(errs...)
+	if len(errs) == 0 {
+		l.update(func() { s.times.revertDone = l.now() })
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	s.times.revertDone = l.now()
-	l.publish()
-	return nil
+	return errors.Join(errs...)
 }
 
-// revert reverts all that is not reverted yet, whatever ended the run: of steps that
-// overlap the last first, since it broke what the others had left.
+// revert reverts all active faults. Of overlapping steps the latest goes first, because
+// it was injected on top of the others.
 func (l *timeline) revert() error {
 	var errs []error
 	latest := func(a, b *liveStep) int { return cmp.Compare(b.times.begun, a.times.begun) }
@@ -264,7 +226,7 @@ func (l *timeline) revert() error {
 	return errors.Join(errs...)
 }
 
-// NotRevertedError is a fault that is still there after the drill.
+// NotRevertedError reports a fault that may still be active after the drill.
 type NotRevertedError struct {
 	Fault string
 	Err   error
@@ -273,7 +235,31 @@ type NotRevertedError struct {
 // Unwrap returns why it could not be reverted.
 func (e *NotRevertedError) Unwrap() error { return e.Err }
 
-// Error says what is left to do.
+// Error asks the operator to revert the fault.
 func (e *NotRevertedError) Error() string {
 	return fmt.Sprintf("NOT REVERTED, revert it by hand: %s: %v", e.Fault, e.Err)
+}
+
+// effectTimeout limits the verification of one fault, which delays its revert.
+const effectTimeout = 5 * time.Second
+
+// verify checks once that each active fault took effect, if the fault supports that.
+func (l *timeline) verify(ctx context.Context, faults []*liveFault) {
+	for _, f := range faults {
+		able, ok := f.Fault.(fault.Effective)
+		if !ok || f.verified || f.mark.Injected == 0 || f.mark.Reverted > 0 {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, effectTimeout)
+		err := guard.Do(func() error { return able.Effect(limited) })
+		cancel()
+		if ctx.Err() != nil {
+			return // interrupted, so the result means nothing
+		}
+		if err != nil {
+			err = fmt.Errorf("had no effect: %s: %w", f, err)
+			l.note(err.Error())
+		}
+		f.verified, f.noEffect = true, err
+	}
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/grayfed/grayfed/chaos/report"
 )
 
-// Bounds on the load generator itself: beyond them a run measured this machine
-// and not the target.
+// Limits on the load generator's own delay. Beyond them, a run has measured this machine
+// instead of the target.
 const (
 	lateP99 = 50 * time.Millisecond
 	lateMax = 500 * time.Millisecond
 )
 
-// tooLate says how late the generator was; "" when that was within bounds.
+// tooLate describes the generator's delay, or returns "" if it is within the limits.
 func (s *sums) tooLate() string {
 	if s.lateP99 <= lateP99 && s.late <= lateMax {
 		return ""
@@ -23,7 +23,7 @@ func (s *sums) tooLate() string {
 		round(s.lateP99), lateP99, round(s.late), lateMax)
 }
 
-// findings are what a run is judged by.
+// findings is the input of the checks.
 type findings struct {
 	*sums
 	recoveries []report.Recovery
@@ -32,13 +32,13 @@ type findings struct {
 	dns        bool               // the target has DNS
 }
 
-// Checks of what goes by DNS.
+// Names of the checks that need DNS.
 const (
-	prematureStandby = "answers of a standby without need"
+	prematureStandby = "premature standby answers"
 	recoveryByDNS    = "recovery by DNS"
 )
 
-// checks judges a run by what the drill demands.
+// checks compares a run with the drill's objectives.
 func (d *Drill) checks(f *findings) []report.Check {
 	var list []report.Check
 	add := func(name, goal, measured string, ok bool) {
@@ -55,13 +55,13 @@ func (d *Drill) checks(f *findings) []report.Check {
 		add(name, fmt.Sprintf("at most %g%%", *goal), fmt.Sprintf("%d of %d (%.4g%%)", lost, of, percent), of > 0 && percent <= *goal)
 	}
 	atMost := func(name string, goal, measured time.Duration) {
-		if goal > 0 { // what was measured of no request is 0
+		if goal > 0 { // measured is 0 if there was no request, which fails
 			add(name, "at most "+goal.String(), round(measured), measured > 0 && measured <= goal)
 		}
 	}
 	share("idempotent requests lost", f.LostIdempotent, f.Idempotent, d.SLO.LostIdempotent)
 	share("requests lost", f.Lost, f.Surviving, d.SLO.Lost)
-	add("answers of a wrong version", "0", fmt.Sprint(f.Wrong), f.Wrong == 0)
+	add("answers by a wrong version", "0", fmt.Sprint(f.Wrong), f.Wrong == 0)
 	if d.Load.byDNS() && f.dns {
 		add(prematureStandby, "0", fmt.Sprint(f.Premature), f.Premature == 0)
 	}
@@ -70,15 +70,12 @@ func (d *Drill) checks(f *findings) []report.Check {
 	}
 	atMost("p99 latency", d.SLO.P99, f.p99)
 	atMost("p99 latency of untagged requests", d.SLO.P99Untagged, f.p99Untagged)
-	var inBand, byDNS time.Duration
-	found := len(f.recoveries) > 0
-	for _, r := range f.recoveries {
-		inBand, byDNS, found = max(inBand, r.InBand), max(byDNS, r.DNS), found && r.Found
-	}
+	inBand, byDNS, found := report.Worst(f.recoveries)
+	found = found && len(f.recoveries) > 0
 	recovery := func(name string, goal, took time.Duration) {
 		measured := round(took)
 		if !found {
-			measured = "not within the run (" + measured + " and on)"
+			measured = "not within the run (at least " + measured + ")"
 		}
 		add(name, "at most "+goal.String(), measured, found && took <= goal)
 	}
@@ -94,12 +91,12 @@ func (d *Drill) checks(f *findings) []report.Check {
 	return list
 }
 
-// judge finds the first sign that counts.
+// judge checks the time of the first matching detection.
 func (d *Detected) judge(f *findings) report.Check {
-	c := report.Check{Name: "detected by an edge", Goal: d.goal(), Measured: "by nobody"}
+	c := report.Check{Name: "detected by an edge", Goal: d.goal(), Measured: "not detected"}
 	for _, seen := range f.detections {
 		if seen.At >= f.begun && d.matches(&seen) {
-			c.Measured = fmt.Sprintf("after %s by %s of %s: %s", round(seen.At-f.begun), seen.By, seen.Edge, seen.What)
+			c.Measured = fmt.Sprintf("after %s by %s at %s: %s", round(seen.At-f.begun), seen.By, seen.Edge, seen.What)
 			c.OK = seen.At-f.begun <= d.Within
 			break
 		}
@@ -107,22 +104,20 @@ func (d *Detected) judge(f *findings) report.Check {
 	return c
 }
 
-// notJudged names what a drill judges by DNS and a target without it leaves out.
+// notJudged returns the checks that are skipped because the target has no DNS.
 func (d *Drill) notJudged(dns bool) []string {
 	if dns || !d.Load.byDNS() {
 		return nil
 	}
-	names := []string{prematureStandby}
+	const reason = ": the target has no DNS"
+	names := []string{prematureStandby + reason}
 	if d.SLO.DNS > 0 {
-		names = append(names, recoveryByDNS)
-	}
-	for i := range names {
-		names[i] += ": the target has no DNS"
+		names = append(names, recoveryByDNS+reason)
 	}
 	return names
 }
 
-// round leaves of a duration what people read.
+// round formats a duration with a readable precision.
 func round(d time.Duration) string {
 	if d < time.Second {
 		return d.Round(100 * time.Microsecond).String()

@@ -3,53 +3,51 @@ package report
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 	"unicode/utf8"
 )
 
-// fault is a mark on the time line as the page shows it.
+// fault is a mark with its first detection and its recovery.
 type fault struct {
 	Mark
-	Number       int
-	begun, until time.Duration // until it was reverted, or the run ended
-	first        *Detection
-	recovery     *Recovery
+	Number   int
+	until    time.Duration // when it was reverted, or the run ended
+	first    *Detection
+	recovery *Recovery
 }
 
-// faults pairs each fault with what it led to: its recovery, and the first sign
-// of it before the next fault began. Faults that begin together are one.
+// faults pairs each fault with its recovery and its first detection before the next
+// fault. Faults that begin together share both.
 func (r *Run) faults() []fault {
 	all := make([]fault, len(r.Faults))
 	end := r.end()
 	for n := range r.Faults {
-		f := fault{Mark: r.Faults[n], Number: n + 1, begun: r.Faults[n].Begun, until: end}
+		f := fault{Mark: r.Faults[n], Number: n + 1, until: end}
 		if f.Reverted > 0 {
-			f.until = max(f.begun, f.Reverted)
+			f.until = max(f.Begun, f.Reverted)
 		}
 		before := f.until
 		for m := range r.Faults {
-			if begun := r.Faults[m].Begun; begun > f.begun+BucketWidth {
+			if begun := r.Faults[m].Begun; begun > f.Begun+BucketWidth {
 				before = min(before, begun)
 			}
 		}
 		for m := range r.Detections {
 			d := &r.Detections[m]
-			if d.At >= f.begun && d.At <= before && (f.first == nil || d.At < f.first.At) {
+			if d.At >= f.Begun && d.At <= before && (f.first == nil || d.At < f.first.At) {
 				f.first = d
 			}
 		}
-		for m := range r.Recoveries {
-			if from := r.Recoveries[m].Begun; f.begun >= from-BucketWidth && f.begun <= from+BucketWidth {
-				f.recovery = &r.Recoveries[m]
-				break
-			}
+		if m := slices.IndexFunc(r.Recoveries, func(r Recovery) bool { return (f.Begun - r.Begun).Abs() <= BucketWidth }); m >= 0 {
+			f.recovery = &r.Recoveries[m]
 		}
 		all[n] = f
 	}
 	return all
 }
 
-// charts are those of the page, one above the other over the same time.
+// charts returns the page's charts, which share one time axis.
 func (r *Run) charts(faults []fault) []chart {
 	t := r.timeline(maxColumns)
 	charts := []chart{t.rates(r, faults), t.failures(faults), t.latencies(faults)}
@@ -62,18 +60,18 @@ func (r *Run) charts(faults []fault) []chart {
 	return charts
 }
 
-// lanes show each fault by name.
+// lanes returns the chart of the faults.
 func (t *timeline) lanes(faults []fault) chart {
 	c := t.frame("faults", "Faults", "", laneHeight*float64(len(faults)), nil)
 	for n, f := range faults {
 		top := chartTop + laneHeight*float64(n)
-		l := lane{Number: f.Number, Text: f.Fault, X: t.x(f.begun), TextY: top + 13, BarY: top + 19, BarHeight: 9, Y: top + 23.5}
+		l := lane{Number: f.Number, Text: f.Fault, X: t.x(f.Begun), TextY: top + 13, BarY: top + 19, BarHeight: 9, Y: top + 23.5}
 		l.Width = round1(max(t.x(f.until)-l.X, 1.5))
 		if f.recovery != nil && f.recovery.InBand > 0 {
-			l.Felt = round1(max(t.x(f.begun+f.recovery.InBand)-l.X, 1.5))
+			l.Affected = round1(max(t.x(f.Begun+f.recovery.InBand)-l.X, 1.5))
 		}
 		if f.first != nil {
-			l.Noticed = t.x(f.first.At)
+			l.Detected = t.x(f.first.At)
 		}
 		// The name begins where the bar does, or ends where the chart does.
 		const letter = 6.6
@@ -82,13 +80,13 @@ func (t *timeline) lanes(faults []fault) chart {
 		}
 		c.Lanes = append(c.Lanes, l)
 	}
-	c.Description = fmt.Sprintf("When each of %d faults was broken, how long it was felt in band, and when it was first noticed. The table of faults says the same.", len(faults))
+	c.Description = fmt.Sprintf("When each of %d faults was active, how long it affected requests in band, and when it was first detected. The table of faults has the same data.", len(faults))
 	return c
 }
 
 func always(*column) bool { return true }
 
-// rates are requests/s, as meant and as sent.
+// rates returns the chart of sent and answered requests per second.
 func (t *timeline) rates(r *Run, faults []fault) chart {
 	c := t.frame("requests", "Requests", "requests/s", plotHeight, faults)
 	low, high := math.Inf(1), 0.0
@@ -104,11 +102,11 @@ func (t *timeline) rates(r *Run, faults []fault) chart {
 		{"answered", "answered", t.area(func(*column) float64 { return c.Base }, answered, always), true},
 		{"sent", "sent", t.line(func(col *column) float64 { return y(t.perSecond(col, col.requests)) }, always), false},
 	}
-	c.Description = fmt.Sprintf("Requests per second over %s: between %.0f and %.0f were sent, %.0f were meant to be.", seconds(t.end), low, high, r.Load.Rate)
+	c.Description = fmt.Sprintf("Requests per second over %s: between %.0f and %.0f were sent, %.0f were scheduled.", seconds(t.end), low, high, r.Load.Rate)
 	return c
 }
 
-// failures are errors/s and wrong answers/s.
+// failures returns the chart of errors and wrong answers per second.
 func (t *timeline) failures(faults []fault) chart {
 	c := t.frame("failures", "Failures", "failures/s", plotHeight*0.7, faults)
 	high, errors, wrong := 0.0, 0, 0
@@ -134,7 +132,7 @@ func (t *timeline) failures(faults []fault) chart {
 	return c
 }
 
-// latencies are percentiles, over a logarithmic axis.
+// latencies returns the chart of latency percentiles, on a logarithmic axis.
 func (t *timeline) latencies(faults []fault) chart {
 	c := t.frame("latency", "Latency", "milliseconds", plotHeight*1.2, faults)
 	low, high := time.Duration(math.MaxInt64), time.Duration(0)
@@ -144,26 +142,22 @@ func (t *timeline) latencies(faults []fault) chart {
 		}
 	}
 	y := c.logarithmic(min(low, max(high, time.Millisecond)), max(high, time.Millisecond))
-	for _, s := range []struct {
-		name string
-		of   func(*column) time.Duration
-	}{
-		{"max", func(col *column) time.Duration { return col.max }},
-		{"p99", func(col *column) time.Duration { return col.p99 }},
-		{"p95", func(col *column) time.Duration { return col.p95 }},
-		{"p50", func(col *column) time.Duration { return col.p50 }},
-	} {
-		path := t.line(func(col *column) float64 { return y(s.of(col)) }, func(col *column) bool { return col.requests > 0 })
-		c.Series = append(c.Series, series{s.name, s.name, path, false})
+	add := func(name string, of func(*column) time.Duration) {
+		path := t.line(func(col *column) float64 { return y(of(col)) }, func(col *column) bool { return col.requests > 0 })
+		c.Series = append(c.Series, series{name, name, path, false})
 	}
-	c.Description = fmt.Sprintf("Latency percentiles over %s, on a logarithmic axis; the highest of all is %s.", seconds(t.end), span(high))
+	add("max", func(col *column) time.Duration { return col.max })
+	add("p99", func(col *column) time.Duration { return col.p99 })
+	add("p95", func(col *column) time.Duration { return col.p95 })
+	add("p50", func(col *column) time.Duration { return col.p50 })
+	c.Description = fmt.Sprintf("Latency percentiles over %s, on a logarithmic axis; the maximum is %s.", seconds(t.end), span(high))
 	return c
 }
 
-// shares are the answers of each zone's instances, of all.
+// shares returns the chart of each zone's share of the answers.
 func (t *timeline) shares(faults []fault) chart {
 	c := t.frame("zones", "Answers by zone", "percent", plotHeight, faults)
-	c.Description = fmt.Sprintf("Of the answers, the share of each zone's instances over %s.", seconds(t.end))
+	c.Description = fmt.Sprintf("Each zone's share of the answers over %s.", seconds(t.end))
 	for percent := 0; percent <= 100; percent += 25 {
 		c.Ys = append(c.Ys, tick{c.share(float64(percent) / 100), fmt.Sprint(percent)})
 	}
@@ -188,26 +182,18 @@ func (t *timeline) shares(faults []fault) chart {
 
 func (c *chart) share(part float64) float64 { return round1(c.Base - part*(c.Base-c.Top)) }
 
-// widest is the column to write a zone's name in: the middle of the longest
-// stretch where its share is about the largest; nil where there is no room.
+// widest returns the column for a zone's label: the middle of the longest segment in
+// which its share is near its maximum. It returns nil if the label does not fit.
 func (t *timeline) widest(zone int) *column {
-	part := func(n int) float64 { return float64(t.all[n].zones[zone]) / float64(max(1, t.all[n].answered)) }
-	large := 0.13 // what a line of text takes
+	part := func(c *column) float64 { return float64(c.zones[zone]) / float64(max(1, c.answered)) }
+	large := 0.13 // the height of a line of text
 	for n := range t.all {
-		large = max(large, part(n)*0.7)
+		large = max(large, part(&t.all[n])*0.7)
 	}
-	from, longest := 0, 0
-	for n := 0; n < len(t.all); n++ {
-		first := n
-		for n < len(t.all) && part(n) > large {
-			n++
-		}
-		if n-first > longest {
-			from, longest = first, n-first
-		}
-	}
-	if longest == 0 {
+	segments := t.segments(func(c *column) bool { return part(c) > large })
+	if len(segments) == 0 {
 		return nil
 	}
-	return &t.all[from+longest/2]
+	longest := slices.MaxFunc(segments, func(a, b []*column) int { return len(a) - len(b) })
+	return longest[len(longest)/2]
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,39 +14,24 @@ import (
 	"time"
 )
 
-// Never is the recovery time of a run that did not recover while it was
-// watched.
+// Never is the time of an event, such as a recovery, that did not happen during a run.
 const Never = time.Duration(math.MaxInt64)
 
-// Summary compares the runs of one drill on one target. Runs that were aborted or
-// could not be run count as Unfinished and for nothing else.
+// Summary aggregates the runs of one drill on one target. Aborted and broken runs count
+// only for Unfinished, Wrong and Premature.
 type Summary struct {
-	Drill      string `json:"drill"`
-	Target     string `json:"target"`
-	Passed     int    `json:"passed"`
-	Failed     int    `json:"failed"`
-	Unfinished int    `json:"unfinished"`
-
-	InBand Spread `json:"in_band"`
-	DNS    Spread `json:"dns"`
-
-	Requests       int `json:"requests"`
-	Idempotent     int `json:"idempotent"`
-	LostIdempotent int `json:"lost_idempotent"`
-	InDeadEdge     int `json:"in_dead_edge"`
-	Wrong          int `json:"wrong"`
-	Premature      int `json:"premature"`
+	Drill, Target              string
+	Passed, Failed, Unfinished int
+	InBand, DNS                Spread
+	Totals                     // only Requests and the counts that Compare prints
 }
 
-// Spread is how recovery times of runs lie; a run of several faults counts
-// with its longest. Percentiles are by nearest rank, [Never] above all others.
+// Spread is the distribution of recovery times. A run with several faults counts with
+// its longest. Percentiles are by nearest rank, with [Never] above all others.
 type Spread struct {
-	Times []time.Duration `json:"times_ns"` // in the order of the runs
-	P50   time.Duration   `json:"p50_ns"`
-	P95   time.Duration   `json:"p95_ns"`
-	Max   time.Duration   `json:"max_ns"`
-	// Steady is P95 at most twice P50.
-	Steady bool `json:"steady"`
+	Times         []time.Duration // in the order of the runs
+	P50, P95, Max time.Duration
+	Steady        bool // P95 is at most twice P50
 }
 
 func newSpread(times []time.Duration) Spread {
@@ -60,30 +46,24 @@ func newSpread(times []time.Duration) Spread {
 	return s
 }
 
-// Summarize compares runs, a summary for each drill on each target, by name.
+// Summarize returns one summary per drill and target, sorted by name.
 func Summarize(runs []*Run) []Summary {
-	type key struct{ drill, target string }
-	all := make(map[key]*Summary)
-	for _, run := range runs {
-		k := key{run.Drill, run.Target}
-		if all[k] == nil {
-			all[k] = &Summary{Drill: run.Drill, Target: run.Target}
-		}
-		all[k].add(run)
-	}
-	summaries := make([]Summary, 0, len(all))
-	for _, s := range all {
-		s.InBand, s.DNS = newSpread(s.InBand.Times), newSpread(s.DNS.Times)
-		summaries = append(summaries, *s)
-	}
-	slices.SortFunc(summaries, func(a, b Summary) int {
+	byName := func(a, b *Run) int {
 		return cmp.Or(strings.Compare(a.Drill, b.Drill), strings.Compare(a.Target, b.Target))
-	})
+	}
+	runs = slices.SortedStableFunc(slices.Values(runs), byName)
+	var summaries []Summary
+	for n, run := range runs {
+		if n == 0 || byName(runs[n-1], run) != 0 {
+			summaries = append(summaries, Summary{Drill: run.Drill, Target: run.Target})
+		}
+		summaries[len(summaries)-1].add(run)
+	}
 	return summaries
 }
 
 func (s *Summary) add(run *Run) {
-	// These are wrong in whatever came to no verdict, too.
+	// These are errors even in an unfinished run.
 	s.Wrong += run.Totals.Wrong
 	s.Premature += run.Totals.Premature
 	switch run.Verdict {
@@ -96,15 +76,15 @@ func (s *Summary) add(run *Run) {
 		return
 	}
 	if len(run.Recoveries) > 0 {
-		inBand, dns, found := worst(run)
+		inBand, dns, found := Worst(run.Recoveries)
 		if !found {
 			inBand = Never
 			if dns > 0 {
 				dns = Never
 			}
 		}
-		s.InBand.Times = append(s.InBand.Times, inBand)
-		s.DNS.Times = append(s.DNS.Times, dns)
+		s.InBand = newSpread(append(s.InBand.Times, inBand))
+		s.DNS = newSpread(append(s.DNS.Times, dns))
 	}
 	t := &run.Totals
 	s.Requests += t.Requests
@@ -113,7 +93,7 @@ func (s *Summary) add(run *Run) {
 	s.InDeadEdge += t.InDeadEdge
 }
 
-// Compare writes what [Summarize] finds as a table, with each recovery time.
+// Compare writes the summaries of runs as a table, followed by all recovery times.
 func Compare(w io.Writer, runs []*Run) error {
 	if len(runs) == 0 {
 		return errors.New("there are no runs to compare")
@@ -145,19 +125,10 @@ func Compare(w io.Writer, runs []*Run) error {
 			lists = append(lists, s.Drill+", by DNS: "+s.DNS.list())
 		}
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
-	for line := range strings.Lines(out.String()) {
-		if _, err := fmt.Fprintln(w, strings.TrimRight(line, " \n")); err != nil {
-			return fmt.Errorf("write the comparison: %w", err)
-		}
-	}
-	_, err := fmt.Fprintln(w, "\nRecovery times in seconds, run by run\n"+strings.Join(lists, "\n"))
-	if err != nil {
-		return fmt.Errorf("write the comparison: %w", err)
-	}
-	return nil
+	_ = table.Flush() // a strings.Builder does not fail
+	trimmed := regexp.MustCompile(` +\n`).ReplaceAllString(out.String(), "\n")
+	_, err := fmt.Fprintln(w, trimmed+"\nRecovery times in seconds, run by run\n"+strings.Join(lists, "\n"))
+	return err
 }
 
 func (s *Spread) row() string {
@@ -179,9 +150,6 @@ func recoveryTime(d time.Duration) string {
 }
 
 func (s *Spread) list() string {
-	if len(s.Times) == 0 {
-		return "none"
-	}
 	times := make([]string, len(s.Times))
 	for n, d := range s.Times {
 		times[n] = "never"
@@ -189,5 +157,5 @@ func (s *Spread) list() string {
 			times[n] = strconv.FormatFloat(d.Seconds(), 'f', 3, 64)
 		}
 	}
-	return strings.Join(times, " ")
+	return cmp.Or(strings.Join(times, " "), "none")
 }

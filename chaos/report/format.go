@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	"unicode"
 )
 
-// span is a length of time for people: "0 s", "0.35 ms", "213 ms", "1.92 s".
+// span formats a duration: "0 s", "0.35 ms", "213 ms", "1.92 s".
 func span(d time.Duration) string {
 	switch {
 	case d == 0:
@@ -21,10 +22,10 @@ func span(d time.Duration) string {
 	return seconds(d)
 }
 
-// seconds is a time on the time line: "12.30 s".
+// seconds formats a time on the timeline: "12.30 s".
 func seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', 2, 64) + " s" }
 
-// count is a number with its thousands set apart: "118,000".
+// count formats a number with thousands separators: "118,000".
 func count(n int) string {
 	digits := strconv.Itoa(n)
 	for at := len(digits) - 3; at > 0; at -= 3 {
@@ -33,8 +34,7 @@ func count(n int) string {
 	return digits
 }
 
-// share is a part of a whole in percent, with as many digits as a goal of
-// 0.01% takes.
+// share formats a percentage with enough digits for a goal of 0.01%.
 func share(part, whole int) string {
 	if whole == 0 {
 		return "none sent"
@@ -42,13 +42,15 @@ func share(part, whole int) string {
 	return strconv.FormatFloat(100*float64(part)/float64(whole), 'f', 3, 64) + "%"
 }
 
-// sanitize is text from outside as one line of a terminal, or a page, may show it:
-// no control characters, nothing that turns the direction of writing. Joined
-// errors are parted by semicolons.
+// sanitize turns untrusted text into one printable line. Line breaks become semicolons.
 func sanitize(text string) string {
-	text = strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
+	return printable(strings.ReplaceAll(strings.TrimSpace(text), "\n", "; "))
+}
+
+// printable replaces control characters, including bidirectional overrides, except for line breaks.
+func printable(text string) string {
 	return strings.Map(func(r rune) rune {
-		if !unicode.IsPrint(r) {
+		if r != '\n' && !unicode.IsPrint(r) {
 			return '\uFFFD'
 		}
 		return r
@@ -57,7 +59,7 @@ func sanitize(text string) string {
 
 // Verdict says in one line how the run ended, and why.
 func Verdict(run *Run) string {
-	line := fmt.Sprintf("%s: %s on %s", or(string(run.Verdict), "unfinished"), run.Drill, run.Target)
+	line := fmt.Sprintf("%s: %s on %s", cmp.Or(string(run.Verdict), "unfinished"), run.Drill, run.Target)
 	if run.Verdict == Passed || run.Verdict == Failed {
 		t := &run.Totals
 		line += ": " + recovered(run) + fmt.Sprintf("; lost %s of %s idempotent requests (%s), wrong version %s, premature standby %s",
@@ -81,12 +83,12 @@ func Verdict(run *Run) string {
 	return sanitize(line)
 }
 
-// recovered says how long the run's faults were felt, at worst.
+// recovered describes the run's slowest recovery.
 func recovered(run *Run) string {
 	if len(run.Recoveries) == 0 {
 		return "nothing to recover from"
 	}
-	inBand, dns, found := worst(run)
+	inBand, dns, found := Worst(run.Recoveries)
 	if !found {
 		return "not recovered"
 	}
@@ -97,18 +99,11 @@ func recovered(run *Run) string {
 	return text
 }
 
-// worst are the longest recoveries of a run, and whether all were found.
-func worst(run *Run) (inBand, dns time.Duration, found bool) {
+// Worst returns the longest recovery times, and whether every recovery was observed.
+func Worst(recoveries []Recovery) (inBand, dns time.Duration, found bool) {
 	found = true
-	for _, r := range run.Recoveries {
+	for _, r := range recoveries {
 		inBand, dns, found = max(inBand, r.InBand), max(dns, r.DNS), found && r.Found
 	}
 	return inBand, dns, found
-}
-
-func or(text, otherwise string) string {
-	if text == "" {
-		return otherwise
-	}
-	return text
 }

@@ -138,7 +138,7 @@ func TestPageFails(t *testing.T) {
 	run.Detections = nil
 	run.NotJudged = []string{"recovery by DNS: the target has no DNS"}
 	f := inspect(t, pageOf(t, run))
-	for _, text := range []string{"✗ failed", "az2 did not come back", "7.10 s", "✗ no", "start az1/etcd: exit status 1", "✗ not while it was watched", "not seen", "nobody",
+	for _, text := range []string{"✗ failed", "az2 did not come back", "7.10 s", "✗ no", "start az1/etcd: exit status 1", "✗ not during the run", "not seen", "nobody",
 		"Not judged:", "recovery by DNS: the target has no DNS"} {
 		if !f.says(text) {
 			t.Errorf("it does not say %q", text)

@@ -9,36 +9,35 @@ import (
 )
 
 const (
-	// progressWidth is what one line of any terminal takes.
+	// progressWidth is a line length that fits any terminal.
 	progressWidth = 79
-	// progressEvery is how much of a run passes between two lines where they
-	// are kept: in a file, or a CI's log.
+	// progressEvery is the interval of status lines in a file or a CI log.
 	progressEvery = 5 * time.Second
 )
 
-// Live is how a run stands.
+// Live is the current status of a run.
 type Live struct {
 	Elapsed, Of time.Duration
-	Rate        float64 // requests/s of late
+	Rate        float64 // recent requests/s
 	P50, P99    time.Duration
 	Lost, Wrong int
-	Faults      []string // the faults that are broken now
+	Faults      []string // the active faults
 }
 
-// Progress tells how a run goes on: on a terminal in one line that changes,
-// elsewhere by lines now and then. It is safe for concurrent use.
+// Progress prints a run's status: on a terminal as one line that is updated in place,
+// otherwise as periodic lines. It is safe for concurrent use.
 type Progress struct {
 	mu    sync.Mutex
 	w     io.Writer
 	tty   bool
-	shown bool          // a line stands on the terminal, without its line feed
-	next  time.Duration // from when on the next line is due elsewhere
+	shown bool          // the terminal shows a status line
+	next  time.Duration // when the next periodic line is due
 }
 
-// NewProgress writes to w, which is a terminal or is not.
+// NewProgress returns a Progress that writes to w. tty says whether w is a terminal.
 func NewProgress(w io.Writer, tty bool) *Progress { return &Progress{w: w, tty: tty} }
 
-// Update shows how the run stands. What cannot be written is lost.
+// Update shows the status. It ignores write errors.
 func (p *Progress) Update(live Live) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -57,12 +56,12 @@ func (p *Progress) Update(live Live) {
 	if letters := []rune(line); len(letters) > progressWidth {
 		line = string(letters[:progressWidth-3]) + "..."
 	}
-	// Erase in line (ECMA-48, EL) takes away what a longer line has left.
+	// Erase in Line (ECMA-48, EL) removes the rest of a longer previous line.
 	_, _ = fmt.Fprint(p.w, "\r"+line+"\x1b[K")
 	p.shown = true
 }
 
-// Print writes a line that stays: a fault that was broken, a verdict.
+// Print writes a permanent line, such as an injected fault.
 func (p *Progress) Print(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,7 +78,7 @@ func (p *Progress) Begin() {
 	p.next = 0
 }
 
-// End clears the line that changes.
+// End clears the status line.
 func (p *Progress) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

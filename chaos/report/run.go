@@ -1,6 +1,5 @@
-// Package report holds what a drill measured, and says it: as JSON, as one
-// self-contained HTML page, as a verdict line, as live lines in a terminal, and
-// as a table that compares runs.
+// Package report stores the results of drills and renders them as JSON, HTML, text and
+// tables.
 package report
 
 import (
@@ -8,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"time"
 )
 
 const (
-	// Schema is the version of the JSON that this package writes: 2 since
-	// idempotent requests are counted of those that entered surviving edges.
+	// Schema is the version of the JSON format. Since version 2, Totals.Idempotent counts
+	// only requests to surviving edges.
 	Schema = 2
 	// BucketWidth is the time that one [Bucket] covers.
 	BucketWidth = 100 * time.Millisecond
@@ -29,15 +30,15 @@ type Outcome string
 const (
 	Passed  Outcome = "passed"
 	Failed  Outcome = "failed"  // a check did not hold
-	Aborted Outcome = "aborted" // stopped before its end: Ctrl-C, or the error budget burned
-	Broken  Outcome = "broken"  // could not be run, or could not be reverted
+	Aborted Outcome = "aborted" // stopped early: Ctrl-C, or the error budget was exhausted
+	Broken  Outcome = "broken"  // no valid measurement, or a fault could not be injected or reverted
 )
 
 // Run is one run of a drill. Offsets are nanoseconds since its load began.
 type Run struct {
 	Schema  int       `json:"schema"` // set by WriteJSON
 	Drill   string    `json:"drill"`
-	About   string    `json:"about,omitempty"` // one sentence: what the drill breaks and what it proves
+	About   string    `json:"about,omitempty"` // the drill's description
 	Target  string    `json:"target"`
 	Version string    `json:"version,omitempty"` // of the program that ran the drill
 	Started time.Time `json:"started"`           // when the load began
@@ -48,8 +49,7 @@ type Run struct {
 	Reason string `json:"reason,omitempty"`
 
 	Checks []Check `json:"checks"`
-	// NotJudged names what the drill judges and this target gives no way to,
-	// each with the reason.
+	// NotJudged lists the checks that the target does not support, each with the reason.
 	NotJudged []string `json:"not_judged,omitempty"`
 
 	Buckets    []Bucket    `json:"buckets"` // by Start, one every BucketWidth; those without requests may be left out
@@ -59,14 +59,14 @@ type Run struct {
 	Totals     Totals      `json:"totals"`
 }
 
-// Load is what was sent.
+// Load describes the traffic of a run.
 type Load struct {
-	Rate     float64       `json:"rate"` // requests/s meant to be sent, at a constant rate
+	Rate     float64       `json:"rate"` // scheduled requests/s
 	Duration time.Duration `json:"duration_ns"`
 	Mix      string        `json:"mix,omitempty"` // in words: "50% tagged v2-beta, 80% idempotent"
 }
 
-// Check is one thing that had to hold.
+// Check is one objective and its result.
 type Check struct {
 	Name     string `json:"name"`
 	Goal     string `json:"goal"`
@@ -74,10 +74,8 @@ type Check struct {
 	OK       bool   `json:"ok"`
 }
 
-// Bucket is what became of the requests that were meant to be sent in one
-// BucketWidth. Latencies count from when a request was meant to be sent, so
-// that waiting for a stalled target counts (coordinated omission); those of
-// failed requests count as well.
+// Bucket aggregates the requests scheduled within one BucketWidth. Latencies count from
+// the scheduled time, to avoid coordinated omission, and include failed requests.
 type Bucket struct {
 	Start    time.Duration  `json:"start_ns"`
 	Requests int            `json:"requests"`
@@ -88,19 +86,19 @@ type Bucket struct {
 	P99      time.Duration  `json:"p99_ns"`
 	Max      time.Duration  `json:"max_ns"`
 	Zones    map[string]int `json:"zones,omitempty"`   // answers by zone of the instance that answered
-	Late     time.Duration  `json:"late_ns,omitempty"` // how late the load generator itself sent, at most
+	Late     time.Duration  `json:"late_ns,omitempty"` // the load generator's largest delay
 }
 
-// Mark is a fault on the time line. A zero Broken or Reverted has not happened.
+// Mark is a fault on the timeline. The JSON keys are those of saved reports.
 type Mark struct {
 	Fault    string        `json:"fault"`
-	Begun    time.Duration `json:"begun_ns"`            // breaking began
-	Injected time.Duration `json:"broken_ns,omitempty"` // it was broken
-	Reverted time.Duration `json:"mended_ns,omitempty"` // it was reverted
-	Error    string        `json:"error,omitempty"`     // of breaking or reverting, or that it had no effect
+	Begun    time.Duration `json:"begun_ns"`            // when the injection began
+	Injected time.Duration `json:"broken_ns,omitempty"` // when the injection was complete; 0: never
+	Reverted time.Duration `json:"mended_ns,omitempty"` // when the revert was complete; 0: never
+	Error    string        `json:"error,omitempty"`     // of injecting, verifying or reverting
 }
 
-// Detection is a sign that somebody noticed a fault.
+// Detection is an event that shows that an edge or the load generator noticed a fault.
 type Detection struct {
 	At   time.Duration `json:"at_ns"`
 	By   string        `json:"by"`             // gossip, failover, requests, health, registry, configuration; or load
@@ -109,17 +107,17 @@ type Detection struct {
 	What string        `json:"what"`
 }
 
-// Recovery is how long a fault was felt.
+// Recovery is how long a fault affected requests.
 type Recovery struct {
 	Fault string        `json:"fault"`
-	Begun time.Duration `json:"begun_ns"` // as that of the faults which it is from, that begin within a BucketWidth
-	// InBand is from the fault until the last request entering a surviving
-	// edge that failed or was slow. Zero when none was.
+	Begun time.Duration `json:"begun_ns"` // within a BucketWidth of Mark.Begun of its faults
+	// InBand is the time from the fault to the last failed or slow request to a surviving
+	// edge. It is zero if there was none.
 	InBand time.Duration `json:"in_band_ns"`
-	// DNS is from the fault until clients that go by DNS are answered for
-	// good. Zero when none was ever without an answer, or none went by DNS.
+	// DNS is the time from the fault to the last request via DNS that failed or resolved
+	// slowly. It is zero if there was none.
 	DNS time.Duration `json:"dns_ns,omitempty"`
-	// Found is whether the run lasted long enough to see it recover.
+	// Found reports whether the recovery was observed during the run.
 	Found bool `json:"found"`
 }
 
@@ -130,9 +128,9 @@ type Totals struct {
 	Idempotent     int            `json:"idempotent"`      // of Surviving
 	Lost           int            `json:"lost"`            // failed, having entered a surviving edge
 	LostIdempotent int            `json:"lost_idempotent"` // of Lost
-	InDeadEdge     int            `json:"in_dead_edge"`    // failed, having entered an edge that was broken; not in Lost
+	InDeadEdge     int            `json:"in_dead_edge"`    // failed, having entered a dead edge; not in Lost
 	Wrong          int            `json:"wrong"`           // answered by a version that was not asked for
-	Premature      int            `json:"premature"`       // answers by DNS of a standby while a primary was healthy and within reach
+	Premature      int            `json:"premature"`       // sent to a standby by DNS while a primary could serve
 	Reasons        map[string]int `json:"reasons,omitempty"`
 }
 
@@ -140,45 +138,39 @@ type Totals struct {
 func WriteJSON(w io.Writer, run *Run) error {
 	stamped := *run
 	stamped.Schema = Schema
-	data, err := json.MarshalIndent(&stamped, "", " ")
-	if err != nil {
-		return fmt.Errorf("encode the report of drill %s: %w", run.Drill, err)
-	}
-	if _, err := w.Write(append(data, '\n')); err != nil {
-		return fmt.Errorf("write the report of drill %s: %w", run.Drill, err)
-	}
-	return nil
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", " ")
+	return encoder.Encode(&stamped)
 }
 
-// ReadJSON reads what WriteJSON wrote. Fields that it does not know are left
-// out; a schema that it does not know is an error.
+// ReadJSON reads what WriteJSON wrote. It ignores unknown fields and rejects other
+// schemas.
 func ReadJSON(r io.Reader) (*Run, error) {
 	data, err := io.ReadAll(io.LimitReader(r, maxJSON+1))
 	if err != nil {
-		return nil, fmt.Errorf("read a drill's report: %w", err)
+		return nil, fmt.Errorf("read a drill report: %w", err)
 	}
 	if len(data) > maxJSON {
-		return nil, fmt.Errorf("a drill's report of more than %d MiB", maxJSON>>20)
+		return nil, fmt.Errorf("the report is larger than %d MiB", maxJSON>>20)
 	}
 	run := new(Run)
 	if err := json.Unmarshal(data, run); err != nil {
-		return nil, fmt.Errorf("not a drill's report: %w", err)
+		return nil, fmt.Errorf("not a drill report: %w", err)
 	}
 	if run.Schema != Schema {
-		return nil, fmt.Errorf("a drill's report of schema %d, and this program reads %d: the figures of another mean something else, so run the drill again, or use the program that wrote it",
+		return nil, fmt.Errorf("the report has schema %d, and this program reads %d: the figures are not comparable, so run the drill again or use the version that wrote it",
 			run.Schema, Schema)
 	}
 	if err := run.validate(); err != nil {
-		return nil, fmt.Errorf("not a drill's report: %w", err)
+		return nil, fmt.Errorf("not a drill report: %w", err)
 	}
 	return run, nil
 }
 
-// maxOffset bounds times in a report: what is more is a slip, or hostile.
+// maxOffset limits the times in a report. Larger ones are corrupt or hostile.
 const maxOffset = 30 * 24 * time.Hour
 
-// validate refuses what cannot have been measured, so that whoever draws or
-// sums need not look out for it.
+// validate rejects impossible values, so that charts and sums need not check for them.
 func (r *Run) validate() error {
 	if r.Drill == "" {
 		return errors.New("it does not name its drill")
@@ -189,16 +181,12 @@ func (r *Run) validate() error {
 	times := []time.Duration{r.Load.Duration}
 	t := &r.Totals
 	counts := []int{t.Requests, t.Surviving, t.Idempotent, t.Lost, t.LostIdempotent, t.InDeadEdge, t.Wrong, t.Premature}
-	for _, n := range t.Reasons {
-		counts = append(counts, n)
-	}
+	counts = slices.AppendSeq(counts, maps.Values(t.Reasons))
 	for n := range r.Buckets {
 		b := &r.Buckets[n]
 		times = append(times, b.Start, b.P50, b.P95, b.P99, b.Max, b.Late)
 		counts = append(counts, b.Requests, b.Errors, b.Wrong)
-		for _, answers := range b.Zones {
-			counts = append(counts, answers)
-		}
+		counts = slices.AppendSeq(counts, maps.Values(b.Zones))
 	}
 	for n := range r.Faults {
 		times = append(times, r.Faults[n].Begun, r.Faults[n].Injected, r.Faults[n].Reverted)

@@ -73,8 +73,8 @@ func TestReadJSONRefuses(t *testing.T) {
 	good := string(encoded(t, brief()))
 	for _, test := range []struct{ from, to, says string }{
 		{good, "", "unexpected end"},
-		{good, "[]", "not a drill's report"},
-		{good, good + "{}", "not a drill's report"},
+		{good, "[]", "not a drill report"},
+		{good, good + "{}", "not a drill report"},
 		{good, "{}", "schema 0, and this program reads 2"},
 		{`"schema": 2`, `"schema": 1`, "schema 1, and this program reads 2"},
 		{`"drill": "az-loss"`, `"drill": ""`, "does not name its drill"},

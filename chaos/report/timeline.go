@@ -8,35 +8,35 @@ import (
 )
 
 const (
-	// maxColumns bounds the points of a chart: more than it has dots apart.
+	// maxColumns limits the points of a chart. More could not be told apart.
 	maxColumns = 480
 	// maxRows bounds the table behind the charts.
 	maxRows = 60
-	// maxZones bounds what is told apart; the rest are "other zones".
+	// maxZones limits the zones shown by name. The rest are summed up.
 	maxZones = 6
 	other    = "other zones"
 )
 
-// column is buckets taken together: counts added, the worst of the latencies.
+// column merges buckets: the sums of their counts and the highest of their latencies.
 type column struct {
-	start            time.Duration
-	requests         int
-	errors, wrong    int
-	p50, p95, p99    time.Duration
-	max, late        time.Duration
-	zones            []int // by timeline.zones
-	answered, filled int   // answers by zone; buckets
+	start         time.Duration
+	requests      int
+	errors, wrong int
+	p50, p95, p99 time.Duration
+	max           time.Duration
+	zones         []int // by timeline.zones
+	answered      int   // the sum of zones
 }
 
 // timeline is a run in columns of one width, without holes.
 type timeline struct {
 	end   time.Duration
 	width time.Duration // a multiple of BucketWidth
-	zones []string      // those with the most answers first, then other
+	zones []string      // see Run.zones
 	all   []column
 }
 
-// end is when the last thing of a run happened, at least one bucket.
+// end returns the time of the run's last event, at least one BucketWidth.
 func (r *Run) end() time.Duration {
 	end := max(r.Load.Duration, BucketWidth)
 	for n := range r.Buckets {
@@ -48,7 +48,7 @@ func (r *Run) end() time.Duration {
 	return end
 }
 
-// timeline takes buckets together so that there are at most as many columns.
+// timeline merges the buckets into at most the given number of columns.
 func (r *Run) timeline(columns int) *timeline {
 	t := &timeline{end: r.end(), zones: r.zones()}
 	buckets := int((t.end + BucketWidth - 1) / BucketWidth)
@@ -65,8 +65,7 @@ func (r *Run) timeline(columns int) *timeline {
 		c.errors += b.Errors
 		c.wrong += b.Wrong
 		c.p50, c.p95, c.p99 = max(c.p50, b.P50), max(c.p95, b.P95), max(c.p99, b.P99)
-		c.max, c.late = max(c.max, b.Max), max(c.late, b.Late)
-		c.filled++
+		c.max = max(c.max, b.Max)
 		for zone, answers := range b.Zones {
 			at := slices.Index(t.zones, zone)
 			if at < 0 {
@@ -79,8 +78,8 @@ func (r *Run) timeline(columns int) *timeline {
 	return t
 }
 
-// zones are those that answered, by name; of too many, those that answered
-// most, and other.
+// zones returns the zones that answered, sorted by name. If there are too many, it
+// returns those with the most answers, followed by other.
 func (r *Run) zones() []string {
 	answers := make(map[string]int)
 	for n := range r.Buckets {
@@ -88,19 +87,20 @@ func (r *Run) zones() []string {
 			answers[zone] += count
 		}
 	}
-	names := slices.SortedFunc(maps.Keys(answers), func(a, b string) int {
-		return cmp.Or(cmp.Compare(answers[b], answers[a]), cmp.Compare(a, b))
-	})
-	if len(names) <= maxZones {
-		slices.Sort(names)
-		return names
+	names := mostFrequent(answers)
+	slices.Sort(names[:min(len(names), maxZones)])
+	if len(names) > maxZones {
+		return append(names[:maxZones], other)
 	}
-	names = names[:maxZones]
-	slices.Sort(names)
-	return append(names, other)
+	return names
 }
 
-// perSecond is a column's count as a rate. The last column may be shorter.
+// mostFrequent returns the keys by descending count, then by name.
+func mostFrequent(counts map[string]int) []string {
+	return slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a, b)) })
+}
+
+// perSecond converts a column's count to a rate. The last column may be shorter.
 func (t *timeline) perSecond(c *column, count int) float64 {
 	return float64(count) / max(BucketWidth, min(t.width, t.end-c.start)).Seconds()
 }

@@ -61,7 +61,7 @@ var mayImport = map[string][]string{
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "federation/wait", "github.com/hashicorp/consul/api"},
 	"failover/dnsserver":  {"failover", "federation", "federation/wait", "federation/clients", "federation/guard", "github.com/miekg/dns", "golang.org/x/net/ipv4", "golang.org/x/net/ipv6"},
-	"chaos":               {"federation/guard", "edge/api", "chaos/*", "chaos/lab/freeport", "go.yaml.in/yaml/v3", "golang.org/x/net/dns/dnsmessage"},
+	"chaos":               {"federation/guard", "edge/api", "edge/socket", "chaos/*", "chaos/lab/freeport", "go.yaml.in/yaml/v3", "golang.org/x/net/dns/dnsmessage"},
 	"chaos/fault":         {"federation/guard", "edge/api", "federation"},
 	"chaos/report":        {},
 	"chaos/lab":           {"chaos/lab/freeport", "federation/guard", "edge/api", "edge/config", "go.etcd.io/etcd/client/v3", "go.uber.org/zap", "google.golang.org/grpc", "golang.org/x/sys/unix"},

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +15,11 @@ import (
 	"github.com/grayfed/grayfed/chaos/lab"
 )
 
-// newDevCommand runs a whole federation on this machine.
+// replicas is the number of instances per version and zone in a lab with namespaces. With
+// two, a version survives the death of one.
+const replicas = 2
+
+// newDevCommand returns the command that runs a whole federation on this machine.
 func newDevCommand() *cobra.Command {
 	var (
 		data, admin, gossip, dns []int
@@ -25,8 +31,8 @@ func newDevCommand() *cobra.Command {
 		Short: "Run three zones with a sample service on this machine",
 		Long: `Runs zones az1 and az2 (region east) and the standby az3 (region south): an edge
 in each, an etcd, and a sample user-service with version v1 in every zone and
-v2-beta in az1 and az2. Every part is a process of its own: kill -9 any of them
-and watch the others take over. Ctrl-C ends everything.`,
+v2-beta in az1 and az2. Each is a separate process: kill -9 any of them and watch
+the others take over. Ctrl-C stops everything.`,
 		Example: `  grayfed dev
   grayfed dev --for 30s
   grayfed dev --data-ports 18081,18082,18083 --etcd-port 12379`,
@@ -35,25 +41,25 @@ and watch the others take over. Ctrl-C ends everything.`,
 			if err := checkDevFlags(cmd, opts.Namespaces, runFor); err != nil {
 				return usageError(err)
 			}
-			if opts.Namespaces {
-				return runNamespaces(cmd, opts, runFor)
-			}
 			for flag, ports := range map[string][]int{"--data-ports": data, "--admin-ports": admin, "--gossip-ports": gossip, "--dns-ports": dns} {
 				if len(ports) != 3 {
-					return usageError(fmt.Errorf("%s takes three ports, one a zone, and got %d", flag, len(ports)))
+					return usageError(fmt.Errorf("%s takes three ports, one per zone, but got %d", flag, len(ports)))
 				}
 			}
-			binary, err := os.Executable()
-			if err != nil {
-				return fmt.Errorf("find this program's own file: %w", err)
+			var err error
+			if opts.Binary, err = os.Executable(); err != nil {
+				return fmt.Errorf("find the grayfed executable: %w", err)
 			}
-			opts.Binary, opts.Output = binary, cmd.OutOrStdout()
-			opts.Zones, opts.OneRelease = lab.DefaultZones(), true
+			opts.Output, opts.Zones = cmd.OutOrStdout(), lab.DefaultZones()
 			for n := range opts.Zones {
 				z := &opts.Zones[n]
 				z.Data, z.Admin, z.Gossip, z.DNS = data[n], admin[n], gossip[n], dns[n]
 			}
-			opts.Ready = func(*lab.Lab) { printTour(cmd.OutOrStdout(), opts.Zones) }
+			if opts.Namespaces {
+				opts.Replicas, opts.Ready = replicas, func(l *lab.Lab) { printLab(opts.Output, l) }
+			} else {
+				opts.OneRelease, opts.Ready = true, func(*lab.Lab) { printTour(opts.Output, opts.Zones) }
+			}
 			return runLab(cmd.Context(), opts, runFor)
 		},
 	}
@@ -68,24 +74,24 @@ and watch the others take over. Ctrl-C ends everything.`,
 	flags.BoolVar(&opts.Namespaces, "namespaces", false, "give each zone a network namespace and a Consul server; needs root")
 	flags.StringVar(&opts.Reach, "reach", "direct", "with --namespaces, how edges reach other zones: direct or gateway (through their edges)")
 	flags.BoolVar(&opts.AccessLog, "access-log", false, "print a line for every request")
-	flags.DurationVar(&runFor, "for", 0, "end by itself after this time (default: run until Ctrl-C)")
+	flags.DurationVar(&runFor, "for", 0, "stop after this time (default: run until Ctrl-C)")
 	return command
 }
 
-// checkDevFlags refuses flags that would do nothing.
+// checkDevFlags rejects flags that would have no effect.
 func checkDevFlags(cmd *cobra.Command, namespaces bool, runFor time.Duration) error {
 	if runFor < 0 {
-		return fmt.Errorf("--for is %s, and dev can only end in the future", runFor)
+		return fmt.Errorf("--for is %s, but must not be negative", runFor)
 	}
 	if !namespaces {
 		if cmd.Flags().Changed("reach") {
-			return errors.New("--reach goes with --namespaces: without, all zones share one network")
+			return errors.New("--reach requires --namespaces: otherwise all zones share one network")
 		}
 		return nil
 	}
 	for _, name := range []string{"data-ports", "admin-ports", "gossip-ports", "dns-ports", "etcd-port", "etcd-peer-port"} {
 		if cmd.Flags().Changed(name) {
-			return fmt.Errorf("--%s does not go with --namespaces, where each zone has an address of its own and the same ports", name)
+			return fmt.Errorf("--%s cannot be used with --namespaces, where each zone has its own address and fixed ports", name)
 		}
 	}
 	return nil
@@ -120,4 +126,22 @@ ready
 Ctrl-C ends everything.
 
 `, first.Data, last.Data, first.Admin, first.DNS, lab.Domain)
+}
+
+func printLab(out io.Writer, l *lab.Lab) {
+	zones := lab.DefaultZones()
+	_, _ = fmt.Fprintf(out, "\nready\n\n  nodes  %s\n  parts  %s\n\n", strings.Join(l.Nodes(), ", "), strings.Join(l.Parts(), "\n         "))
+	for _, zone := range zones {
+		_, _ = fmt.Fprintf(out, "  curl -s -H 'x-release-tag: v2-beta' %s/api/v1/users/42   # via the edge of %s\n", l.Edge(zone.Name).Data, zone.Name)
+	}
+	server, _, _ := net.SplitHostPort(l.DNSServers()[0])
+	caFile, tokenFile := l.Credentials()
+	_, _ = fmt.Fprintf(out, `  dig @%s +short gateway.%s
+  grayfed get failover --edge %s --ca-file %s --token-file %s
+  ip netns exec %s ss -tlnp   # the listeners in a zone
+  kill -9 any of the processes, and see the others take over
+
+Ctrl-C ends everything.
+
+`, server, lab.Domain, l.Edge(zones[0].Name).Admin, caFile, tokenFile, l.Namespace(zones[0].Name))
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/grayfed/grayfed/chaos/lab/sample"
 )
 
-// newDevEtcdCommand is a child of dev.
+// newDevEtcdCommand returns the hidden command that dev runs as its etcd.
 func newDevEtcdCommand() *cobra.Command {
 	var opts etcd.Options
 	command := &cobra.Command{
@@ -26,7 +26,7 @@ func newDevEtcdCommand() *cobra.Command {
 	return command
 }
 
-// newDevInstanceCommand is a child of dev.
+// newDevInstanceCommand returns the hidden command that dev runs as a sample instance.
 func newDevInstanceCommand() *cobra.Command {
 	var opts sample.Options
 	command := &cobra.Command{
@@ -48,7 +48,7 @@ func newDevInstanceCommand() *cobra.Command {
 	flags.StringVar(&opts.Listen, "listen", "127.0.0.1:0", "address for requests")
 	flags.StringVar(&opts.AddressFile, "address-file", "", "file to write the address to once it listens")
 	flags.StringVar(&opts.TokenFile, "token-file", "", "file with the token for the edges")
-	flags.StringVar(&opts.CAFile, "ca-file", "", "file with who signed the edges' certificates")
+	flags.StringVar(&opts.CAFile, "ca-file", "", "CA certificate of the edges' APIs")
 	flags.StringSliceVar(&opts.Edges, "edges", nil, "HTTP APIs of the edges, the nearest first")
 	return command
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,9 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -18,10 +21,10 @@ import (
 	"github.com/grayfed/grayfed/chaos/report"
 )
 
-// exitNotRun is of a drill that could not be run, or not to its end.
+// exitNotRun is the exit code of a drill that could not start or finish.
 const exitNotRun = 3
 
-// Targets that the program makes itself.
+// The built-in targets.
 const (
 	targetDev = "dev"
 	targetLab = "lab"
@@ -30,13 +33,13 @@ const (
 func newDrillCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "drill",
-		Short: "Inject things under load, measure, and pass or fail",
-		Long: `A drill sees that a federation is in its steady state, puts it under load,
-breaks parts of it on a time line, reverts them whatever happens, and judges what
-clients felt, and whether the steady state holds again.
+		Short: "Inject faults under load and check how the federation recovers",
+		Long: `A drill checks that a federation is in its steady state, sends load, injects
+faults on a timeline and reverts them. It then judges what clients saw, and
+whether the steady state returns.
 
-Exit codes of run: 0 passed, 1 failed, 2 called the wrong way, 3 could not be
-run or was aborted.`,
+Exit codes of run: 0 passed, 1 failed, 2 usage error, 3 could not be run or was
+aborted.`,
 		Example: `  grayfed drill list
   grayfed drill run edge-kill --target dev
   grayfed drill run az-loss --target lab --runs 20 --out reports`,
@@ -85,7 +88,7 @@ func newDrillListCommand() *cobra.Command {
 	return command
 }
 
-// drillRun is what run was called with.
+// drillRun holds the flags of drill run.
 type drillRun struct {
 	target, out, log, binary string
 	runs, rate               int
@@ -101,18 +104,18 @@ func newDrillRunCommand() *cobra.Command {
 		Short: "Run a drill against dev, a lab or a real deployment",
 		Long: `Runs a drill of the catalogue, or one in a file, against a target:
 
-  dev    edges, etcd and instances on this machine's loopback, started for it
-  lab    three zones as network namespaces, started for it; needs root
-  FILE   a real deployment, as a YAML file describes it
+  dev    starts edges, etcd and instances on this machine's loopback
+  lab    starts three zones as network namespaces; needs root
+  FILE   uses the real deployment that a YAML file describes
 
-Ctrl-C reverts what is broken and ends it. A target file:
+Ctrl-C reverts all faults and stops the drill. An example of a target file:
 
   name: staging
-  edges:    # zone is the name that drills have for it
+  edges:    # zone is the name that drills use
     - {zone: az1, data: "http://203.0.113.1", admin: "https://10.0.1.5:9081", token_file: token, ca_file: ca.pem}
     - {zone: az3, data: "http://203.0.113.3", admin: "https://10.0.3.5:9081", token_file: token, ca_file: ca.pem, standby: true}
   dns: {servers: ["203.0.113.53:53"], name: gateway.example.com}
-  request:  # who answered is in the JSON keys version and zone, or in headers
+  request:  # responses name the instance's version and zone, in headers or as JSON keys
     path: /api/v1/users/42
     baseline: v1
     permissive: {tag: v2-beta, version: v2-beta}
@@ -126,7 +129,7 @@ Ctrl-C reverts what is broken and ends it. A target file:
   grayfed drill run edge-kill --target staging.yaml --runs 3 --out reports`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return errors.New("name one drill: grayfed drill run edge-kill; grayfed drill list has them all")
+				return errors.New("name one drill: grayfed drill run edge-kill; grayfed drill list shows all drills")
 			}
 			return nil
 		},
@@ -146,13 +149,13 @@ Ctrl-C reverts what is broken and ends it. A target file:
 	}
 	flags := command.Flags()
 	flags.StringVar(&r.target, "target", targetDev, "dev, lab, or a target file")
-	flags.IntVar(&r.runs, "runs", 1, "how many times, each when the steady state holds again")
+	flags.IntVar(&r.runs, "runs", 1, "number of runs; each waits for the steady state")
 	flags.IntVar(&r.rate, "rate", 0, "requests/s (default: the drill's)")
-	flags.Int64Var(&r.seed, "seed", 0, "what the first run draws its faults from, where the drill draws any; each run takes the next (default: the drill's)")
+	flags.Int64Var(&r.seed, "seed", 0, "seed of random faults in the first run; grows by one with each run (default: the drill's)")
 	flags.StringVar(&r.out, "out", "", "folder for a JSON and an HTML report of each run")
-	flags.StringVar(&r.log, "log", "", "file for what the processes of dev or lab say (default: only the end, when they fail)")
-	flags.StringVar(&r.binary, "binary", "", "the other version of the program for upgrades (default: this one)")
-	flags.BoolVar(&r.dryRun, "dry-run", false, "print what would be done, and do nothing")
+	flags.StringVar(&r.log, "log", "", "file for the logs of the dev or lab processes (default: print their last lines on an error)")
+	flags.StringVar(&r.binary, "binary", "", "grayfed binary that upgrade drills upgrade to (default: this one)")
+	flags.BoolVar(&r.dryRun, "dry-run", false, "print the plan without running it")
 	complete(command, "target", cobra.FixedCompletions([]cobra.Completion{targetDev, targetLab}, cobra.ShellCompDirectiveDefault))
 	completeFiles(command, "log")
 	completeFiles(command, "binary")
@@ -179,15 +182,27 @@ func (r *drillRun) run(cmd *cobra.Command, name string) error {
 	}
 	own, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program's own file: %w", err)
+		return fmt.Errorf("find the grayfed executable: %w", err)
 	}
-	if r.binary == "" {
-		r.binary = own
+	options := chaos.Options{Drill: drill, Runs: r.runs, Rate: r.rate, Seed: r.seed, Binary: cmp.Or(r.binary, own), Version: version}
+	options.Progress = report.NewProgress(cmd.ErrOrStderr(), terminal(cmd.ErrOrStderr()))
+	labOptions := lab.Options{Binary: own, Output: io.Discard}
+	if r.target == targetLab {
+		labOptions.Namespaces, labOptions.Replicas = true, replicas
 	}
-	options := chaos.Options{Drill: drill, Runs: r.runs, Rate: r.rate, Seed: r.seed, Binary: r.binary, Version: version}
-	plan, err := r.plan(options, own)
+	builtIn := r.target == targetDev || r.target == targetLab
+	if builtIn {
+		options.Target, err = chaos.LabPlan(r.target, labOptions)
+	} else {
+		options.Target, err = chaos.ReadTarget(r.target)
+	}
 	if err != nil {
-		return exitError{exitNotRun, err} // before a lab is started for nothing
+		return exitError{exitNotRun, err}
+	}
+	defer options.Target.Close()
+	plan, err := chaos.Plan(options) // also validates, before a lab is started
+	if err != nil {
+		return exitError{exitNotRun, err}
 	}
 	if r.dryRun {
 		_, err := io.WriteString(cmd.OutOrStdout(), plan)
@@ -198,20 +213,21 @@ func (r *drillRun) run(cmd *cobra.Command, name string) error {
 			return exitError{exitNotRun, fmt.Errorf("folder for reports: %w", err)}
 		}
 	}
-	ctx, ignore := revertFirst(cmd)
-	defer ignore()
-	options.Progress = report.NewProgress(cmd.ErrOrStderr(), terminal(cmd.ErrOrStderr()))
+	ctx, restore := holdSignals(cmd)
+	defer restore()
 	options.Done = func(run *report.Run) error { return r.save(cmd, run) }
 	var runs []*report.Run
 	use := func(ctx context.Context, target *chaos.Target) (err error) {
-		for _, note := range target.Notes {
-			options.Progress.Print(note)
-		}
 		options.Target = target
 		runs, err = chaos.Run(ctx, options)
 		return err
 	}
-	if err := r.with(ctx, cmd, own, use); err != nil {
+	if builtIn {
+		err = r.withLab(ctx, cmd, labOptions, use)
+	} else {
+		err = use(ctx, options.Target)
+	}
+	if err != nil {
 		if len(runs) > 0 {
 			err = errors.Join(err, r.print(cmd, runs))
 		}
@@ -220,94 +236,62 @@ func (r *drillRun) run(cmd *cobra.Command, name string) error {
 	return r.conclude(cmd, runs)
 }
 
-// with calls use with the target that the flags name.
-func (r *drillRun) with(ctx context.Context, cmd *cobra.Command, own string, use func(context.Context, *chaos.Target) error) (err error) {
-	if r.target != targetDev && r.target != targetLab {
-		target, err := chaos.ReadTarget(r.target)
-		if err != nil {
-			return err
-		}
-		defer target.Close()
-		return use(ctx, target)
-	}
-	output := &tailWriter{}
-	options := r.lab(own)
+// withLab runs a built-in target. On an error without --log, it prints the end of the logs.
+func (r *drillRun) withLab(ctx context.Context, cmd *cobra.Command, options lab.Options, use func(context.Context, *chaos.Target) error) (err error) {
+	output := &chaos.Tail{Max: 32 << 10}
 	options.Output = output
 	if r.log != "" {
-		file, err := os.Create(r.log)
-		if err != nil {
-			return fmt.Errorf("log of the %s's processes: %w", r.target, err)
+		var file *os.File
+		if file, err = os.Create(r.log); err != nil {
+			return fmt.Errorf("--log: %w", err)
 		}
 		defer func() { err = errors.Join(err, file.Close()) }()
-		options.Output = io.MultiWriter(file, output)
+		options.Output = file
 	}
 	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "starting target %s\n", r.target)
 	err = chaos.WithLab(ctx, r.target, options, use)
-	if err != nil && ctx.Err() == nil && r.log == "" {
-		_, _ = cmd.ErrOrStderr().Write(output.bytes())
+	if err != nil && ctx.Err() == nil {
+		_, _ = fmt.Fprint(cmd.ErrOrStderr(), output)
 	}
 	return err
 }
 
-func (r *drillRun) lab(own string) lab.Options {
-	options := lab.Options{Binary: own, Output: io.Discard}
-	if r.target == targetLab {
-		options.Namespaces, options.Replicas = true, replicas
+// terminal reports whether out is a terminal.
+func terminal(out io.Writer) bool {
+	file, ok := out.(*os.File)
+	if !ok {
+		return false
 	}
-	return options
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// plan is what a run would do, for people. It fails where the run could not
-// begin, as far as that can be told without the target.
-func (r *drillRun) plan(options chaos.Options, own string) (string, error) {
-	var err error
-	switch r.target {
-	case targetDev, targetLab:
-		options.Target, err = chaos.LabPlan(r.target, r.lab(own))
-	default:
-		options.Target, err = chaos.ReadTarget(r.target)
-	}
-	if err != nil {
-		return "", err
-	}
-	defer options.Target.Close()
-	options.Progress = report.NewProgress(io.Discard, false)
-	return chaos.Plan(options)
-}
-
-// revertFirst lets nothing end or suspend the program while something may be
-// broken: not a second Ctrl-C, nor Ctrl-Z, nor a terminal or a pipe that is gone.
-func revertFirst(cmd *cobra.Command) (context.Context, func()) {
+// holdSignals keeps a second Ctrl-C, Ctrl-Z, a lost terminal and a closed pipe from killing or
+// suspending the program while faults may be active.
+func holdSignals(cmd *cobra.Command) (_ context.Context, restore func()) {
 	ctx, hangUp := signal.NotifyContext(cmd.Context(), syscall.SIGHUP)
-	heard := make(chan os.Signal, 8)
-	signal.Notify(heard, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE, syscall.SIGTSTP)
-	done, told := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(told)
-		for {
-			select {
-			case s := <-heard:
-				switch s {
-				case syscall.SIGPIPE:
-				case syscall.SIGTSTP:
-					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nnot suspended: what is broken would stay so; Ctrl-C reverts it and ends the drill")
-				default:
-					_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nstopping: what is broken is reverted first")
-				}
-			case <-done:
-				return
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGPIPE, syscall.SIGTSTP)
+	var printing sync.WaitGroup
+	printing.Go(func() {
+		for s := range signals {
+			if s == syscall.SIGTSTP {
+				_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nnot suspending, because faults would stay active; Ctrl-C reverts them and stops the drill")
+			} else if s != syscall.SIGPIPE {
+				_, _ = fmt.Fprintln(cmd.ErrOrStderr(), "\nstopping after all faults are reverted")
 			}
 		}
-	}()
+	})
 	return ctx, func() {
-		close(done)
-		<-told
-		signal.Stop(heard)
+		signal.Stop(signals)
+		close(signals)
+		printing.Wait()
 		hangUp()
 	}
 }
 
-// save writes both reports of a run, the other also where one fails.
+// save prints a run's verdict and writes its two reports. If one fails, it still writes
+// the other.
 func (r *drillRun) save(cmd *cobra.Command, run *report.Run) error {
 	_, _ = fmt.Fprintln(cmd.ErrOrStderr(), report.Verdict(run))
 	if r.out == "" {
@@ -328,23 +312,16 @@ func (r *drillRun) print(cmd *cobra.Command, runs []*report.Run) error {
 	return r.as.write(cmd.OutOrStdout(), runs, func(out io.Writer) error { return report.Compare(out, runs) })
 }
 
-// conclude prints the runs and is the exit code.
+// conclude prints the runs and returns their exit code as an error.
 func (r *drillRun) conclude(cmd *cobra.Command, runs []*report.Run) error {
 	if err := r.print(cmd, runs); err != nil {
-		return exitError{exitNotRun, err} // a drill that was not heard has not failed
+		return exitError{exitNotRun, err} // an output error is not a failed drill
 	}
-	code := exitOK
-	for _, run := range runs {
-		switch run.Verdict {
-		case report.Passed:
-		case report.Failed:
-			code = max(code, exitFailure)
-		default:
-			code = exitNotRun
-		}
+	switch {
+	case slices.ContainsFunc(runs, func(run *report.Run) bool { return run.Verdict != report.Passed && run.Verdict != report.Failed }):
+		return exitError{code: exitNotRun}
+	case slices.ContainsFunc(runs, func(run *report.Run) bool { return run.Verdict == report.Failed }):
+		return exitError{code: exitFailure}
 	}
-	if code == exitOK {
-		return nil
-	}
-	return exitError{code: code}
+	return nil
 }

@@ -85,18 +85,18 @@ faults: {kill: {inject: ["true"], revert: ["true"]}}
 		{[]string{"drill", "run", "edge-kill", "--runs", "0"}, 2, []string{"--runs", "1 to 1000"}},
 		{[]string{"drill", "run", "edge-kill", "--seed", "-1"}, 2, []string{"--seed", "from 1"}},
 		{[]string{"drill", "run", "edge-kill", "--rate", "-1"}, 2, []string{"--rate", "20000"}},
-		{[]string{"drill", "report"}, 2, []string{"name reports"}},
+		{[]string{"drill", "report"}, 2, []string{"name at least one report"}},
 		{[]string{"drill", "report", "--html", "x", "a", "b"}, 2, []string{"--html"}},
 		{[]string{"drill", "run", "edge-kil"}, 3, []string{`no drill is named "edge-kil"`, "edge-kill"}},
 		{[]string{"drill", "run", "none.yaml"}, 3, []string{"none.yaml"}},
 		{[]string{"drill", "run", writeFile(t, "bad.yaml", "name: x\nnope: 1\n")}, 3, []string{"bad.yaml:2: field nope not found"}},
 		{[]string{"drill", "run", drill, "--target", "none.yaml"}, 3, []string{"target file", "none.yaml"}},
-		{[]string{"drill", "run", drill, "--target", nobody}, 3, []string{"the edge of az1 does not answer as it should", "connection refused"}},
-		{[]string{"drill", "run", "consul-outage", "--target", "dev", "--dry-run"}, 3, []string{"drill consul-outage is about DNS, and target dev has none"}},
+		{[]string{"drill", "run", drill, "--target", nobody}, 3, []string{"the edge of az1 is not ready", "connection refused"}},
+		{[]string{"drill", "run", "consul-outage", "--target", "dev", "--dry-run"}, 3, []string{"drill consul-outage needs DNS, but target dev has none"}},
 		{[]string{"drill", "run", "az-loss", "--target", "dev", "--dry-run"}, 3, []string{"fault partition"}},
 		{[]string{"drill", "run", "az-loss", "--target", "dev"}, 3, []string{"fault partition"}},
 		{[]string{"drill", "run", drill, "--target", keyless}, 3, []string{"target nobody: edge az1: read the CA: open", "edge az2: read the token: open"}},
-		{[]string{"drill", "report", drill}, 1, []string{"short.yaml", "not a drill's report"}},
+		{[]string{"drill", "report", drill}, 1, []string{"short.yaml", "not a drill report"}},
 	} {
 		var stdout, stderr strings.Builder
 		code := run(context.Background(), c.args, &stdout, &stderr)
@@ -299,7 +299,7 @@ func drillBurns(t *testing.T, d *dev) {
 		text = bytes.Replace(text, []byte(was), []byte(is), 1)
 	}
 	got := grayfed(t, "drill", "run", writeFile(t, "long.yaml", string(text)), "--target", target)
-	if got.code != exitNotRun || !strings.Contains(got.stderr, "the error budget is burned") {
+	if got.code != exitNotRun || !strings.Contains(got.stderr, "the error budget is exhausted") {
 		t.Errorf("exit code %d: %s", got.code, got.stderr)
 	}
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pids[0]))

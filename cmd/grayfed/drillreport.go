@@ -19,14 +19,14 @@ func newDrillReportCommand() *cobra.Command {
 	)
 	command := &cobra.Command{
 		Use:     "report FILE.json...",
-		Short:   "Compare runs of drills, or make a page of one",
+		Short:   "Compare saved drill reports, or render one as HTML",
 		Example: "  grayfed drill report reports/az-loss-*.json\n  grayfed drill report --html run.html run.json",
 		Args: func(_ *cobra.Command, args []string) error {
 			switch {
 			case len(args) == 0:
-				return errors.New("name reports: grayfed drill report reports/*.json")
+				return errors.New("name at least one report: grayfed drill report reports/*.json")
 			case html != "" && len(args) > 1:
-				return fmt.Errorf("--html is of one report and got %d", len(args))
+				return fmt.Errorf("--html takes one report, but got %d", len(args))
 			}
 			return nil
 		},
@@ -46,7 +46,7 @@ func newDrillReportCommand() *cobra.Command {
 			return as.write(cmd.OutOrStdout(), runs, func(out io.Writer) error { return report.Compare(out, runs) })
 		},
 	}
-	command.Flags().StringVar(&html, "html", "", "write the page of one report to this file")
+	command.Flags().StringVar(&html, "html", "", "render one report as HTML into this file")
 	completeFiles(command, "html", "html")
 	as.register(command)
 	return command
