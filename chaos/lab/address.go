@@ -11,7 +11,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// EdgeAddress is where the edge of a zone is reached.
+// EdgeAddress holds the addresses of a zone's edge.
 type EdgeAddress struct {
 	Zone    string
 	Data    string // base URL of its data listener: "http://10.77.1.2:8081"
@@ -22,8 +22,7 @@ type EdgeAddress struct {
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// host is the IP address of a node. Before Run it is what the node will have if
-// no other lab runs.
+// host returns a node's IP address. Before Run, it assumes that no other lab is running.
 func (l *Lab) host(node string) string {
 	switch {
 	case !l.opts.Namespaces:
@@ -47,7 +46,7 @@ func (l *Lab) zone(name string) (Zone, bool) {
 	return Zone{}, false
 }
 
-// Edge says where a zone's edge is; the zero value where there is no such zone.
+// Edge returns the addresses of a zone's edge, or the zero value for an unknown zone.
 func (l *Lab) Edge(zone string) EdgeAddress {
 	z, known := l.zone(zone)
 	if !known {
@@ -62,7 +61,7 @@ func (l *Lab) Edge(zone string) EdgeAddress {
 	}
 }
 
-// DNSServers are the edges' name servers, "ip:port", one a zone that has one.
+// DNSServers returns the "ip:port" of each edge that serves DNS.
 func (l *Lab) DNSServers() []string {
 	var servers []string
 	for _, z := range l.opts.Zones {
@@ -73,12 +72,12 @@ func (l *Lab) DNSServers() []string {
 	return servers
 }
 
-// ClockFile is read by a zone's edge and sets its clock ahead or back: its text
-// is a duration with a sign, like "+1h". Without the file the clock is right.
+// ClockFile returns the path of the optional file that shifts the clock of a zone's
+// edge. It holds a signed duration, such as "+1h".
 func (l *Lab) ClockFile(zone string) string { return filepath.Join(l.dir, zone, "clock") }
 
-// Client calls the HTTP API of a zone's edge, with the right to write. The
-// caller closes it.
+// Client returns an API client with the write role for a zone's edge. The caller closes
+// it.
 func (l *Lab) Client(zone string) (*api.Client, error) {
 	if _, known := l.zone(zone); !known {
 		return nil, fmt.Errorf("no zone %q", zone)
@@ -88,8 +87,7 @@ func (l *Lab) Client(zone string) (*api.Client, error) {
 	return api.NewClient(options)
 }
 
-// CA has who signed the lab's certificates; nil before Run, and on loopback,
-// where there are none.
+// CA returns the lab's certificate authority. It is nil before Run and on loopback.
 func (l *Lab) CA() *x509.CertPool {
 	if l.authority == nil {
 		return nil
@@ -97,9 +95,8 @@ func (l *Lab) CA() *x509.CertPool {
 	return l.authority.pool
 }
 
-// Credentials are the files that a client of the edges' APIs needs: who signed
-// their certificates, and a token that may write. They are "" on loopback, and
-// before Run.
+// Credentials returns the files that API clients need: the CA certificate and a token
+// with the write role. Both are "" before Run and on loopback.
 func (l *Lab) Credentials() (caFile, tokenFile string) {
 	if l.authority == nil {
 		return "", ""
@@ -107,8 +104,8 @@ func (l *Lab) Credentials() (caFile, tokenFile string) {
 	return l.secretFile("ca.crt"), l.secretFile("token")
 }
 
-// Namespace is the name of a node's network namespace, for ip-netns(8); "" on
-// loopback, before Run, and where there is no such node.
+// Namespace returns the ip-netns(8) name of a node. It is "" before Run, on loopback and
+// for an unknown node.
 func (l *Lab) Namespace(node string) string {
 	if l.network == nil || l.network.number(node) < 1 {
 		return ""

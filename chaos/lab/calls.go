@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,59 +18,44 @@ import (
 	"google.golang.org/grpc"
 )
 
-// callFrom sends one HTTP request from within a node, whatever is wrong between
-// the nodes, and decodes the answer unless into is nil.
-func (l *Lab) callFrom(ctx context.Context, node, method, address, path string, body, into any) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	var content io.Reader
-	if body != nil {
-		data, err := json.Marshal(body)
-		if err != nil {
-			return fmt.Errorf("%s %s: encode the body: %w", method, path, err)
-		}
-		content = bytes.NewReader(data)
-	}
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+address+path, content)
+// get is callFrom for a GET request.
+func (l *Lab) get(ctx context.Context, node, url string, header http.Header, into any) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
+	maps.Copy(request.Header, header)
+	return l.callFrom(node, request, into)
+}
+
+// callFrom sends a request from inside a node, and decodes the JSON response unless into is nil.
+func (l *Lab) callFrom(node string, request *http.Request, into any) error {
 	transport := &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return l.dial(ctx, node, address) },
 	}
-	response, err := transport.RoundTrip(request)
+	response, err := (&http.Client{Transport: transport, Timeout: callTimeout}).Do(request)
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", method, request.URL, err)
+		return err
 	}
-	defer func() { err = errors.Join(err, response.Body.Close()) }()
+	defer func() { _ = response.Body.Close() }()
 	data, err := io.ReadAll(io.LimitReader(response.Body, 1<<20))
-	if err != nil {
-		return fmt.Errorf("%s %s: %w", method, request.URL, err)
-	}
 	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("%s %s: %s: %s", method, request.URL, response.Status, bytes.TrimSpace(data))
+		return fmt.Errorf("%s %s: %s: %s", request.Method, request.URL, response.Status, bytes.TrimSpace(data))
 	}
-	if into == nil {
-		return nil
+	if err != nil || into == nil {
+		return err
 	}
-	if err := json.Unmarshal(data, into); err != nil {
-		return fmt.Errorf("%s %s: %w", method, request.URL, err)
-	}
-	return nil
+	return json.Unmarshal(data, into)
 }
 
-// EtcdLeader is the part that leads etcd. An error is also that nobody does.
+// EtcdLeader returns the part that leads etcd, or an error if there is no leader.
 func (l *Lab) EtcdLeader(ctx context.Context) (string, error) {
-	// A leader that is cut off believes in itself until it hears of a later
-	// term.
+	// A leader that is cut off still claims to lead, so the latest term decides.
 	latest := new(clientv3.StatusResponse)
 	members := make(map[uint64]string)
 	var failed error
-	for _, p := range l.parts {
-		if p.kind != etcdPart {
-			continue
-		}
+	for _, p := range l.partsOf(etcdPart) {
 		s, err := l.etcdStatus(ctx, p)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("status of %s: %w", p.name, err))
@@ -82,10 +69,11 @@ func (l *Lab) EtcdLeader(ctx context.Context) (string, error) {
 	if name, known := members[latest.Leader]; known {
 		return name, nil
 	}
-	return "", errors.Join(errors.New("no member leads etcd now"), failed)
+	return "", errors.Join(errors.New("etcd has no leader"), failed)
 }
 
-// etcdStatus asks a member of etcd from within its node, whatever is wrong between the nodes.
+// etcdStatus queries an etcd member from its own node, which network faults do not
+// affect.
 func (l *Lab) etcdStatus(ctx context.Context, p *part) (_ *clientv3.StatusResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -103,24 +91,24 @@ func (l *Lab) etcdStatus(ctx context.Context, p *part) (_ *clientv3.StatusRespon
 	return client.Status(ctx, p.address)
 }
 
-// Behave has an instance of the sample service answer errorPercent of its
-// requests 503, and all of them late by delay, up to 1 min; 0 and 0 revert it. A
-// restart reverts it as well.
+// Behave makes a sample instance answer errorPercent of its requests with 503, and delay
+// all of them by up to 1 min. Zero values or a restart restore it.
 func (l *Lab) Behave(ctx context.Context, name string, errorPercent int, delay time.Duration) error {
 	p, err := l.part(name)
 	if err != nil {
 		return err
 	}
 	if p.kind != instancePart {
-		return fmt.Errorf("tell %s how to behave: it is no instance of the sample service", name)
+		return fmt.Errorf("no sample instance %q", name)
 	}
 	address, err := l.addressOf(p)
 	if err != nil {
 		return err
 	}
-	body := map[string]any{"error_percent": errorPercent, "delay": delay.String()}
-	if err := l.callFrom(ctx, p.node, http.MethodPut, address, "/chaos", body, nil); err != nil {
-		return fmt.Errorf("tell %s how to behave: %w", name, err)
+	body := fmt.Sprintf(`{"error_percent": %d, "delay": %q}`, errorPercent, delay)
+	request, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+address+"/chaos", strings.NewReader(body))
+	if err != nil {
+		return err
 	}
-	return nil
+	return l.callFrom(p.node, request, nil)
 }

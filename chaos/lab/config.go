@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"text/template"
 	"time"
 )
@@ -14,12 +16,11 @@ import (
 const (
 	// sampleService is the service that the sample instances serve.
 	sampleService = "user-service"
-	// SampleTag is the release of the sample service, and its version there.
-	// Without a canary it falls back to the baseline.
+	// SampleTag is the name and the version of the sample service's permissive release.
 	SampleTag = "v2-beta"
 	// StrictTag is a release of the same version that does not fall back.
 	StrictTag = "v2-strict"
-	// Domain is what the edges' name servers answer for.
+	// Domain is the domain that the edges' DNS servers serve.
 	Domain = "grayfed.test"
 )
 
@@ -36,6 +37,8 @@ const (
 	dnsPort      = 53
 )
 
+// edgeTemplate shortens the failover's hold and steps, so that a returning edge gets clients
+// soon. The settings that take a dead edge out of DNS keep their defaults.
 var edgeTemplate = template.Must(template.New("edge.yaml").Parse(`# Written by the grayfed lab.
 id: {{.Zone.Name}}-edge
 cluster: {{.Zone.Name}}
@@ -51,13 +54,13 @@ listeners:
     address: {{.DataTLS}}
     tls:
       certificates:
-        - { cert_file: {{printf "%q" .DataPair.CertFile}}, key_file: {{printf "%q" .DataPair.KeyFile}} }
+        - { cert_file: {{printf "%q" .DataCert}}, key_file: {{printf "%q" .Key}} }
 {{- end}}
 admin:
   address: {{.Admin}}
 {{- with .Secured}}
   health_address: {{.Health}}
-  tls: { cert_file: {{printf "%q" .EdgePair.CertFile}}, key_file: {{printf "%q" .EdgePair.KeyFile}} }
+  tls: { cert_file: {{printf "%q" .EdgeCert}}, key_file: {{printf "%q" .Key}} }
   tokens_file: {{printf "%q" .Tokens}}
 {{- end}}
 etcd:
@@ -72,25 +75,25 @@ peer:
   address: {{.Peer}}
   tls:
     ca_file: {{printf "%q" .CA}}
-    cert_file: {{printf "%q" .EdgePair.CertFile}}
-    key_file: {{printf "%q" .EdgePair.KeyFile}}
+    cert_file: {{printf "%q" .EdgeCert}}
+    key_file: {{printf "%q" .Key}}
 consul:
   address: http://{{.Consul}}
 {{- end}}
-{{- with .DNS}}
+{{- if .Zone.DNS}}
 failover:
-  role: {{.Role}}
-  hold: {{.Hold}}
-  step_interval: {{.StepEvery}}
+  role: {{if .Standby}}standby{{else}}primary{{end}}
+  hold: 2s
+  step_interval: 500ms
 dns:
-  address: {{.Address}}
+  address: {{.DNS}}
   domain: {{.Domain}}
 {{- end}}
 log:
   format: text
   access: {{.AccessLog}}
 shutdown:
-  delay: 0s # no load balancer is there
+  delay: 0s # there is no load balancer
 `))
 
 var documents = template.Must(template.New("documents.yaml").Parse(`# Written by the grayfed lab: one service, its canaries, one route.
@@ -129,49 +132,11 @@ spec:
   explain: true
 `))
 
-// A lab waits less than a real federation before an edge that came back gets
-// clients: nobody would wait for it. How fast one that is gone loses them is as
-// it is by default.
-const (
-	hold      = 2 * time.Second
-	stepEvery = 500 * time.Millisecond
-)
-
-// dnsSettings are what an edge needs to answer DNS.
-type dnsSettings struct {
-	Role      string
-	Hold      time.Duration
-	StepEvery time.Duration
-	Address   string
-	Domain    string
-}
-
-// dnsOf is nil where a zone has no port for it.
-func (l *Lab) dnsOf(z Zone) *dnsSettings {
-	if z.DNS == 0 {
-		return nil
-	}
-	s := &dnsSettings{Role: "primary", Hold: hold, StepEvery: stepEvery, Address: l.at(z.Name, z.DNS), Domain: Domain}
-	if l.standby(z) {
-		s.Role = "standby"
-	}
-	return s
-}
-
-// standby: the zones of the first one's region take clients, the others stand
-// in for them.
+// standby reports whether a zone is a standby: it is not in the first zone's region.
 func (l *Lab) standby(z Zone) bool { return z.Region != l.opts.Zones[0].Region }
 
-// secured is what an edge has off loopback beside what it has on it.
-type secured struct {
-	DataTLS, Health, Peer, Consul string // addresses
-	DataPair, EdgePair            keyPair
-	Tokens, GossipKey, CA         string // files
-	Reach                         string
-}
-
-// Documents is the path of the file with a zone's documents. On loopback all
-// zones read the same one.
+// Documents returns the path of a zone's documents. On loopback all zones share one
+// file.
 func (l *Lab) Documents(zone string) string {
 	if !l.opts.Namespaces {
 		return filepath.Join(l.dir, "documents.yaml")
@@ -188,53 +153,41 @@ func (l *Lab) writeConfig() error {
 			return err
 		}
 	}
-	var text bytes.Buffer
-	if err := documents.Execute(&text, map[string]bool{"Strict": !l.opts.OneRelease}); err != nil {
-		return fmt.Errorf("write documents: %w", err)
-	}
 	for n, z := range l.opts.Zones {
 		dataDir := filepath.Join(l.dir, z.Name, "data")
 		if err := os.MkdirAll(dataDir, 0o755); err != nil {
 			return fmt.Errorf("data folder of %s: %w", z.Name, err)
 		}
-		if err := os.WriteFile(l.Documents(z.Name), text.Bytes(), 0o644); err != nil {
-			return fmt.Errorf("write documents: %w", err)
+		var peers []string
+		for _, other := range slices.Concat(l.opts.Zones[:n], l.opts.Zones[n+1:]) {
+			peers = append(peers, l.at(other.Name, other.Gossip))
 		}
 		values := map[string]any{
 			"Zone": z, "DataDir": dataDir, "Documents": l.Documents(z.Name), "AccessLog": l.opts.AccessLog,
 			"Data": l.at(z.Name, z.Data), "Admin": l.at(z.Name, z.Admin), "Gossip": l.at(z.Name, z.Gossip),
-			"Etcd": l.etcdClients(n), "Peers": l.gossipPeers(z), "DNS": l.dnsOf(z),
+			"Etcd": l.etcdClients(n), "Peers": peers, "Strict": !l.opts.OneRelease,
+			"DNS": l.at(z.Name, z.DNS), "Domain": Domain, "Standby": l.standby(z),
 		}
 		if l.opts.Namespaces {
-			s, err := l.secure(z)
-			if err != nil {
-				return err
+			values["Secured"] = map[string]string{
+				"DataTLS": l.at(z.Name, dataTLSPort), "Health": loopback(healthPort), "Peer": l.at(z.Name, peerPort),
+				"Consul": loopback(consulPort), "Reach": l.opts.Reach,
+				"DataCert": l.secretFile(z.Name + "-data.crt"), "EdgeCert": l.secretFile(z.Name + "-edge.crt"), "Key": l.secretFile("leaf.key"),
+				"Tokens": l.secretFile("tokens"), "GossipKey": l.secretFile("gossip.key"), "CA": l.secretFile("ca.crt"),
 			}
-			values["Secured"] = s
 		}
-		var settings bytes.Buffer
-		if err := edgeTemplate.Execute(&settings, values); err != nil {
-			return fmt.Errorf("edge.yaml of %s: %w", z.Name, err)
-		}
-		if err := os.WriteFile(l.edgeFile(z), settings.Bytes(), 0o644); err != nil {
-			return fmt.Errorf("edge.yaml of %s: %w", z.Name, err)
+		for file, t := range map[string]*template.Template{l.Documents(z.Name): documents, l.edgeFile(z): edgeTemplate} {
+			var text bytes.Buffer
+			if err := errors.Join(t.Execute(&text, values), os.WriteFile(file, text.Bytes(), 0o644)); err != nil {
+				return fmt.Errorf("write the configuration of %s: %w", z.Name, err)
+			}
 		}
 	}
 	return nil
 }
 
-func (l *Lab) gossipPeers(z Zone) []string {
-	var peers []string
-	for _, other := range l.opts.Zones {
-		if other.Name != z.Name {
-			peers = append(peers, l.at(other.Name, other.Gossip))
-		}
-	}
-	return peers
-}
-
-// etcdClients are the addresses of all etcd members, that of zone number first
-// ahead.
+// etcdClients returns the addresses of all etcd members, starting with zone number
+// first.
 func (l *Lab) etcdClients(first int) []string {
 	if !l.opts.Namespaces {
 		return []string{loopback(l.opts.Etcd)}
@@ -249,54 +202,33 @@ func (l *Lab) etcdClients(first int) []string {
 
 func (l *Lab) secretFile(name string) string { return filepath.Join(l.dir, "secrets", name) }
 
-// writeSecrets makes the authority, the token and the gossip key of this lab.
+// writeSecrets creates the lab's certificates, token and gossip key.
 func (l *Lab) writeSecrets() (err error) {
 	if err := os.MkdirAll(l.secretFile(""), 0o700); err != nil {
 		return fmt.Errorf("folder of secrets: %w", err)
 	}
 	if l.authority, err = newAuthority(l.secretFile("")); err != nil {
-		return err
+		return fmt.Errorf("create the lab's CA: %w", err)
 	}
 	key := make([]byte, 32)
-	if _, err := rand.Read(key); err != nil {
-		return fmt.Errorf("make the gossip key: %w", err)
-	}
+	_, _ = rand.Read(key) // never fails
 	l.token = rand.Text()
 	for name, text := range map[string]string{
 		"gossip.key": base64.StdEncoding.EncodeToString(key),
 		"tokens":     "write " + l.token,
 		"token":      l.token,
 	} {
-		if err := writeAtomically(l.secretFile(name), []byte(text+"\n")); err != nil {
-			return err
-		}
+		err = errors.Join(err, writeAtomically(l.secretFile(name), []byte(text+"\n")))
 	}
-	return nil
+	from, until := time.Now().Add(-time.Hour), time.Now().Add(23*time.Hour)
+	for _, z := range l.opts.Zones {
+		err = errors.Join(err, l.authority.issue(z.Name+"-edge", from, until, l.host(z.Name)), l.IssueCertificate(z.Name, from, until))
+	}
+	return err
 }
 
-// secure issues a zone's certificates.
-func (l *Lab) secure(z Zone) (*secured, error) {
-	now := time.Now()
-	edge, err := l.authority.issue(z.Name+"-edge", now.Add(-time.Hour), now.Add(lifetime), l.host(z.Name))
-	if err != nil {
-		return nil, err
-	}
-	if err := l.IssueCertificate(z.Name, now.Add(-time.Hour), now.Add(lifetime)); err != nil {
-		return nil, err
-	}
-	return &secured{
-		DataTLS: l.at(z.Name, dataTLSPort), Health: loopback(healthPort), Peer: l.at(z.Name, peerPort),
-		Consul: loopback(consulPort), Reach: l.opts.Reach,
-		DataPair: l.authority.pair(z.Name + "-data"), EdgePair: edge,
-		Tokens: l.secretFile("tokens"), GossipKey: l.secretFile("gossip.key"), CA: l.secretFile("ca.crt"),
-	}, nil
-}
-
-// lifetime is that of the lab's certificates.
-const lifetime = 23 * time.Hour
-
-// IssueCertificate replaces the certificate of a zone's TLS data listener; the
-// edge takes it within a second or so. Without namespaces there is none.
+// IssueCertificate replaces the certificate of a zone's TLS data listener. The edge
+// loads it within about a second. It needs namespaces.
 func (l *Lab) IssueCertificate(zone string, notBefore, notAfter time.Time) error {
 	if !l.opts.Namespaces {
 		return fmt.Errorf("issue a certificate for %s: %w", zone, ErrNoNetwork)
@@ -304,6 +236,5 @@ func (l *Lab) IssueCertificate(zone string, notBefore, notAfter time.Time) error
 	if _, known := l.zone(zone); !known {
 		return fmt.Errorf("issue a certificate: no zone %q", zone)
 	}
-	_, err := l.authority.issue(zone+"-data", notBefore, notAfter, "gateway."+Domain, l.host(zone))
-	return err
+	return l.authority.issue(zone+"-data", notBefore, notAfter, l.host(zone), "gateway."+Domain)
 }

@@ -1,81 +1,60 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 )
 
-// consulPort is where an agent is asked, by its own node alone.
+// consulPort is the HTTP port of an agent, on its node's loopback.
 const consulPort = 8500
 
 // consulCache is where `make consul` puts the agent, below the checkout.
 const consulCache = ".cache/consul/consul"
 
-// consulOldest is the least minor version of Consul 1 whose settings and API
-// the lab knows to work.
+// consulOldest is the oldest minor version of Consul 1 that the lab is known to work
+// with.
 const consulOldest = 8
 
-// findConsul returns the agent's program: the one on PATH, else the one that
-// this checkout fetched.
+// findConsul returns the Consul binary on PATH, or else the one that `make consul`
+// fetched.
 func findConsul() (string, error) {
-	var unfit error
-	if path, err := exec.LookPath("consul"); err == nil {
-		if path, err = filepath.Abs(path); err != nil {
-			return "", fmt.Errorf("find the Consul agent: %w", err)
-		}
+	path, unfit := exec.LookPath("consul")
+	if unfit == nil {
 		if unfit = checkConsul(path); unfit == nil {
 			return path, nil
 		}
 	}
 	folder, err := os.Getwd()
-	if err != nil {
-		return "", fmt.Errorf("find the Consul agent: %w", err)
-	}
-	for {
-		path := filepath.Join(folder, consulCache)
-		if executable(path) == nil {
+	for previous := ""; err == nil && folder != previous; previous, folder = folder, filepath.Dir(folder) {
+		if path := filepath.Join(folder, consulCache); executable(path) == nil {
 			return path, nil
 		}
-		parent := filepath.Dir(folder)
-		if parent == folder {
-			return "", lackConsul(unfit)
-		}
-		folder = parent
 	}
+	return "", fmt.Errorf("a lab in network namespaces needs the Consul agent: run `make consul` in grayfed's checkout "+
+		"and start the lab there, or put Consul 1.%d or later on PATH (%w)", consulOldest, cmp.Or(err, unfit))
 }
 
-// lackConsul says how to get the agent, and what is unfit about the one on PATH.
-func lackConsul(unfit error) error {
-	how := fmt.Errorf("a lab in network namespaces needs the Consul agent: "+
-		"run `make consul` in grayfed's checkout and start the lab there, or put a consul of 1.%d or later on PATH", consulOldest)
-	if unfit != nil {
-		return fmt.Errorf("%w; the one there does not do: %w", how, unfit)
-	}
-	return how
-}
-
-// checkConsul reports a program that is not a Consul new enough.
+// checkConsul checks that path is a recent enough Consul.
 func checkConsul(path string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	command := exec.CommandContext(ctx, path, "version")
-	command.WaitDelay = time.Second // whom it started may hold its output open
-	said, err := command.Output()
+	command.WaitDelay = time.Second // its children may keep the output open
+	output, err := command.Output()
 	if err != nil {
 		return fmt.Errorf("%s version: %w", path, err)
 	}
-	first, _, _ := strings.Cut(string(said), "\n")
+	first, _, _ := strings.Cut(string(output), "\n")
 	var major, minor int
 	if _, err := fmt.Sscanf(first, "Consul v%d.%d", &major, &minor); err != nil {
-		return fmt.Errorf("%s is no Consul: asked for its version it says %s", path, strconv.Quote(first[:min(len(first), 100)]))
+		return fmt.Errorf("%s is not Consul: its version command prints %.100q", path, first)
 	}
 	if major < 1 || major == 1 && minor < consulOldest {
 		return fmt.Errorf("%s is %s", path, first)
@@ -83,9 +62,8 @@ func checkConsul(path string) error {
 	return nil
 }
 
-// configureConsul writes the settings of one server. There is one in every node,
-// five with two witnesses: three of them decide, so that the quorum outlives
-// both primaries.
+// configureConsul writes the settings of one server. With the two witnesses there are
+// five, so the quorum of three survives the loss of both primaries.
 func (l *Lab) configureConsul(p *part) error {
 	var servers []string
 	for _, node := range l.Nodes() {
@@ -95,7 +73,7 @@ func (l *Lab) configureConsul(p *part) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return fmt.Errorf("folder of %s's Consul: %w", p.node, err)
 	}
-	// What decides how fast it is, is as in deploy/consul, which explains it.
+	// The timing settings are those of deploy/consul, which explains them.
 	settings, err := json.MarshalIndent(map[string]any{
 		"server": true, "bootstrap_expect": len(servers), "retry_join": servers, "retry_interval": "1s",
 		"datacenter": "lab", "node_name": p.node, "data_dir": filepath.Join(folder, "data"),
@@ -115,15 +93,13 @@ func (l *Lab) configureConsul(p *part) error {
 	return writeAtomically(file, settings)
 }
 
-// consulLeads reports a Consul server that has no leader, or not all others.
+// consulLeads checks that every Consul server knows a leader and all other servers.
 func (l *Lab) consulLeads(ctx context.Context) error {
 	for _, node := range l.Nodes() {
 		var leader string
-		if err := l.callFrom(ctx, node, http.MethodGet, loopback(consulPort), "/v1/status/leader", nil, &leader); err != nil {
-			return fmt.Errorf("%s's Consul: %w", node, err)
-		}
 		var peers []string
-		if err := l.callFrom(ctx, node, http.MethodGet, loopback(consulPort), "/v1/status/peers", nil, &peers); err != nil {
+		status := "http://" + loopback(consulPort) + "/v1/status/"
+		if err := cmp.Or(l.get(ctx, node, status+"leader", nil, &leader), l.get(ctx, node, status+"peers", nil, &peers)); err != nil {
 			return fmt.Errorf("%s's Consul: %w", node, err)
 		}
 		if leader == "" || len(peers) != len(l.Nodes()) {

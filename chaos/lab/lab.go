@@ -1,11 +1,11 @@
-// Package lab runs availability zones and their processes on this machine:
-// edges, etcd and sample instances, each a child process that can be killed
-// like a real one. Either all listen on loopback, or each zone is a network
-// namespace with a Consul server besides, and the network between them can be
-// broken.
+// Package lab runs availability zones on this machine. Edges, etcd and sample instances
+// are child processes that can be killed like real ones. Either all listen on loopback,
+// or each zone is a network namespace with its own Consul server, and faults can be
+// injected into the network between them.
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	// readyTimeout bounds how long the lab waits for all its edges to serve;
-	// clusters of etcd and Consul have to find together first in namespaces.
+	// readyTimeout limits the wait for all edges to serve. In namespaces, the etcd and
+	// Consul clusters have to form first.
 	readyTimeout           = 20 * time.Second
 	readyTimeoutNamespaces = time.Minute
 )
 
-// Zone is one availability zone of the lab. The ports count on loopback only;
-// in namespaces every zone has the usual ones.
+// Zone is one availability zone of the lab. Its ports apply only on loopback; in
+// namespaces all zones use the same fixed ports.
 type Zone struct {
 	Name     string
 	Region   string
@@ -39,8 +39,8 @@ type Zone struct {
 	Versions []string // of the sample service
 }
 
-// DefaultZones are az1 and az2 of region east and the standby az3 of region
-// south, without ports.
+// DefaultZones returns az1 and az2 in region east and the standby az3 in region south,
+// without ports.
 func DefaultZones() []Zone {
 	return []Zone{
 		{Name: "az1", Region: "east", Versions: []string{"v1", SampleTag}},
@@ -49,21 +49,21 @@ func DefaultZones() []Zone {
 	}
 }
 
-// witnesses hold a Consul server each and nothing else, so that its quorum
-// outlives two zones.
+// witnesses returns the nodes that run only a Consul server, so that its quorum survives
+// the loss of two zones.
 func witnesses() []string { return []string{"w1", "w2"} }
 
 // Options describe a lab.
 type Options struct {
 	Binary  string // the grayfed program that the children run
-	DataDir string // "" makes one and removes it at the end
-	// Zones, default [DefaultZones], which need ports on loopback.
+	DataDir string // defaults to a temporary folder that is removed at the end
+	// Zones defaults to [DefaultZones]. On loopback, zones need ports.
 	Zones    []Zone
 	Replicas int // instances of each version in each zone, 1 to 10; default 1
-	// OneRelease leaves StrictTag out. Edges warn of two releases of the same
-	// canaries, which is what a drill wants and a demo does not.
+	// OneRelease omits StrictTag. Drills need two releases of the same instances, but edges
+	// warn about that, which would confuse in a demo.
 	OneRelease bool
-	// Namespaces makes each zone a network namespace. It takes root.
+	// Namespaces makes each zone a network namespace. It needs root.
 	Namespaces bool
 	// Reach is how edges reach other zones in namespaces: "direct", the
 	// default, or "gateway", through the other zone's edge.
@@ -82,12 +82,7 @@ func (o *Options) validate() error {
 	if len(o.Zones) == 0 {
 		o.Zones = DefaultZones()
 	}
-	if o.Replicas == 0 {
-		o.Replicas = 1
-	}
-	if o.Reach == "" {
-		o.Reach = config.ReachDirect
-	}
+	o.Replicas, o.Reach = cmp.Or(o.Replicas, 1), cmp.Or(o.Reach, config.ReachDirect)
 	if o.Reach != config.ReachDirect && o.Reach != config.ReachGateway {
 		return fmt.Errorf("reach is %q, allowed %s and %s", o.Reach, config.ReachDirect, config.ReachGateway)
 	}
@@ -110,14 +105,13 @@ func (o *Options) validate() error {
 	return nil
 }
 
-// Lab is a set of zones. Its methods are safe for concurrent use from the call
-// of Ready until Run returns; before, Parts, Nodes, Edge and Client answer too.
+// Lab is a set of zones. Its methods are safe for concurrent use from the call of Ready
+// until Run returns. Parts, Nodes, Edge and Client also work before that.
 type Lab struct {
-	opts    Options
-	dir     string
-	ownDir  bool
-	spawner *spawner
-	out     *lineWriter
+	opts   Options
+	dir    string
+	ownDir bool
+	out    *lineWriter
 
 	network   *network   // nil on loopback
 	authority *authority // nil on loopback
@@ -125,10 +119,10 @@ type Lab struct {
 
 	parts    []*part
 	exits    chan exit
-	ended    chan struct{} // closed when nobody hears of deaths any more
+	ended    chan struct{} // closed when Run no longer receives from exits
 	watchers sync.WaitGroup
 
-	mu sync.Mutex // guards what part says
+	mu sync.Mutex // guards the mutable fields of the parts
 }
 
 // exit is the end of a part's process.
@@ -137,8 +131,8 @@ type exit struct {
 	process *process
 }
 
-// New checks the options, the ports and what the machine has; it starts and
-// makes nothing.
+// New validates the options, the ports and the machine's prerequisites. It starts
+// nothing.
 func New(opts Options) (*Lab, error) {
 	if err := opts.validate(); err != nil {
 		return nil, err
@@ -151,62 +145,47 @@ func New(opts Options) (*Lab, error) {
 		opts: opts, dir: opts.DataDir, out: &lineWriter{out: opts.Output, width: width},
 		exits: make(chan exit), ended: make(chan struct{}),
 	}
-	if opts.Namespaces {
-		if err := checkNamespaces(); err != nil {
-			return nil, err
-		}
-		if l.opts.Consul == "" {
-			var err error
-			if l.opts.Consul, err = findConsul(); err != nil {
-				return nil, err
-			}
-		}
-		l.parts = l.plan()
-		return l, nil
+	var err error
+	if !opts.Namespaces {
+		err = l.checkPorts()
+	} else if err = checkNamespaces(); err == nil && opts.Consul == "" {
+		l.opts.Consul, err = findConsul()
+	}
+	if err != nil {
+		return nil, err
 	}
 	l.parts = l.plan()
-	for _, p := range l.ports() {
-		if err := probe(p); err != nil {
-			return nil, err
-		}
-	}
 	return l, nil
 }
 
-// Run starts everything, calls Ready, and blocks until ctx ends or a process
-// fails by itself. A process that somebody kills, or tells to end, is a drill:
-// it is reported, and the rest goes on. Nothing is left running when Run
-// returns.
+// Run starts everything, calls Ready, and blocks until ctx ends or a process fails by
+// itself. A process that is stopped by a signal is only reported, and the others keep
+// running. No process is left when Run returns.
 func (l *Lab) Run(ctx context.Context) (err error) {
 	if err := l.prepareDir(); err != nil {
-		return err
+		return fmt.Errorf("data folder: %w", err)
 	}
 	defer func() {
 		if l.ownDir {
 			err = errors.Join(err, os.RemoveAll(l.dir))
 		}
 	}()
+	limit := readyTimeout
 	if l.opts.Namespaces {
+		limit = readyTimeoutNamespaces
 		stop, err := l.openNetwork(ctx)
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, stop()) }()
 	}
-	l.spawner = newSpawner()
-	go l.spawner.run()
-	defer l.spawner.stop()
 	defer l.stopAll()
 
-	limit := readyTimeout
-	if l.opts.Namespaces {
-		limit = readyTimeoutNamespaces
-	}
 	readyCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := l.bringUp(readyCtx); err != nil {
 		if ctx.Err() != nil {
-			return nil // told to stop while starting
+			return nil // interrupted while starting
 		}
 		return err
 	}
@@ -222,14 +201,14 @@ func (l *Lab) Run(ctx context.Context) (err error) {
 				return nil
 			}
 			if l.failed(d) {
-				return fmt.Errorf("%s ended by itself: %s; its last lines are above", d.part.name, d.process.describe())
+				return fmt.Errorf("%s ended by itself: %s; see its log above", d.part.name, d.process.describe())
 			}
-			l.out.print(d.part.name, "ended ("+d.process.describe()+"); the others go on")
+			l.out.print(d.part.name, "ended ("+d.process.describe()+"); the other processes keep running")
 		}
 	}
 }
 
-// failed reports whether nobody wanted that process to end.
+// failed reports whether a process exited with an error that nobody asked for.
 func (l *Lab) failed(d exit) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -237,30 +216,23 @@ func (l *Lab) failed(d exit) bool {
 	return d.process.err != nil && !d.process.killed() && !expected
 }
 
-// folderPrefix begins the names of folders that labs make for themselves.
+// folderPrefix starts the names of temporary data folders.
 const folderPrefix = "grayfed-dev-"
 
-func (l *Lab) prepareDir() error {
-	if l.dir == "" {
-		dir, err := os.MkdirTemp("", folderPrefix)
-		if err != nil {
-			return fmt.Errorf("make a data folder: %w", err)
-		}
-		l.dir, l.ownDir = dir, true
-		return nil
+func (l *Lab) prepareDir() (err error) {
+	if l.ownDir = l.dir == ""; l.ownDir {
+		l.dir, err = os.MkdirTemp("", folderPrefix)
+		return err
 	}
-	// The edges' files name each other by it.
-	dir, err := filepath.Abs(l.dir)
-	if err != nil {
-		return fmt.Errorf("data folder: %w", err)
+	if l.dir, err = filepath.Abs(l.dir); err != nil { // the generated files refer to each other
+		return err
 	}
-	l.dir = dir
 	if err := os.MkdirAll(l.dir, 0o755); err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return err
 	}
 	file, err := os.CreateTemp(l.dir, ".writable-*")
 	if err != nil {
-		return fmt.Errorf("data folder %s is not writable: %w", l.dir, err)
+		return fmt.Errorf("%s is not writable: %w", l.dir, err)
 	}
 	return errors.Join(file.Close(), os.Remove(file.Name()))
 }
@@ -277,7 +249,7 @@ func (l *Lab) openNetwork(ctx context.Context) (stop func() error, err error) {
 		return nil, err
 	}
 	for _, what := range removed {
-		l.out.print("lab", "removed "+what+", which a lab that died left behind")
+		l.out.print("lab", "removed "+what+", left over from an earlier lab")
 	}
 	if l.network, err = newNetwork(ctx, slot, l.Nodes()); err != nil {
 		return nil, errors.Join(err, slot.release())

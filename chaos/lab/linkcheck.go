@@ -1,48 +1,36 @@
 package lab
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 )
 
-// Impaired asks the router's kernel whether a link is as it was told to be:
-// blocked, slow, losing packets. It returns nil, or what is missing; a link
-// that was told nothing is an error.
+// Impaired checks in the router's kernel that a link is blocked, slow or lossy as
+// requested. It also returns an error for a link with no requested impairment.
 func (l *Lab) Impaired(ctx context.Context, from, to string) error {
-	if l.network == nil {
-		return fmt.Errorf("look at the link from %s to %s: %w", from, to, ErrNoNetwork)
-	}
-	if err := l.network.impaired(ctx, pair{from, to}); err != nil {
-		return fmt.Errorf("look at the link from %s to %s: %w", from, to, err)
-	}
-	return nil
+	return l.onLink(from, to, func(direction pair, _ flow) error { return l.network.impaired(ctx, direction) })
 }
 
-func (n *network) impaired(ctx context.Context, way pair) error {
-	if _, err := n.flow(way); err != nil {
-		return err
-	}
+func (n *network) impaired(ctx context.Context, direction pair) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	n.mu.Lock()
-	told, drops := n.links[way], n.drops(way)
+	want, drops := n.links[direction], n.drops(direction)
 	n.mu.Unlock()
-	if !told.blocked && !told.slow() && len(drops) == 0 {
-		return errors.New("nothing is wrong with it")
+	if !want.blocked && !want.slow() && len(drops) == 0 {
+		return errors.New("the link is not impaired")
 	}
-	if told.blocked || told.slow() {
-		if err := n.checkRoute(ctx, way, told.blocked); err != nil {
+	if want.blocked || want.slow() {
+		if err := n.checkRoute(ctx, direction, want.blocked); err != nil {
 			return err
 		}
 	}
 	if len(drops) == 0 {
 		return nil
 	}
-	listed, err := n.ask(ctx, "nft", "list", "table", "ip", filterTable)
+	listed, err := n.onRouter(ctx, "", "nft", "list", "table", "ip", filterTable)
 	if err != nil {
 		return err
 	}
@@ -54,15 +42,15 @@ func (n *network) impaired(ctx context.Context, way pair) error {
 	return nil
 }
 
-// checkRoute reports packets of a way that the router leads elsewhere than to nowhere,
-// or to the relay.
-func (n *network) checkRoute(ctx context.Context, way pair, nowhere bool) error {
-	route, err := n.ask(ctx, "ip", "route", "get", n.address(way.to), "from", n.address(way.from), "iif", way.from)
+// checkRoute checks that the router drops a link's packets, or else sends them to the
+// relay.
+func (n *network) checkRoute(ctx context.Context, direction pair, blocked bool) error {
+	route, err := n.onRouter(ctx, "", "ip", "route", "get", n.address(direction.to), "from", n.address(direction.from), "iif", direction.from)
 	switch {
-	case nowhere && err == nil:
+	case blocked && err == nil:
 		return fmt.Errorf("packets pass: %s", route)
-	// What the kernel says of a route that leads into a black hole.
-	case nowhere && strings.Contains(err.Error(), "Invalid argument"):
+	// The kernel's answer for a blackhole route.
+	case blocked && strings.Contains(err.Error(), "Invalid argument"):
 		return nil
 	case err != nil:
 		return err
@@ -72,16 +60,11 @@ func (n *network) checkRoute(ctx context.Context, way pair, nowhere bool) error 
 	return n.relay.failed()
 }
 
-// ask runs a command in the router and returns what it says, on one line.
-func (n *network) ask(ctx context.Context, program string, args ...string) (said string, err error) {
-	var out, complaint bytes.Buffer
-	command := exec.CommandContext(ctx, program, args...)
-	command.Stdout, command.Stderr = &out, &complaint
-	err = n.within(router, command.Run)
-	if err != nil {
-		err = fmt.Errorf("%s: %w: %s", program, err, oneLine(complaint.String()))
-	}
-	return oneLine(out.String()), err
+// onRouter runs a command in the router's namespace and returns its output on one line.
+func (n *network) onRouter(ctx context.Context, input, program string, args ...string) (output string, err error) {
+	err = n.within(router, func() (err error) {
+		output, err = runCommand(ctx, input, program, args...)
+		return err
+	})
+	return output, err
 }
-
-func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

@@ -1,11 +1,9 @@
 package lab
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"runtime"
@@ -21,17 +19,15 @@ import (
 const (
 	// namespaceFolder is where ip(8) keeps namespaces by name.
 	namespaceFolder = "/run/netns"
-	// router is the node that all others are connected by.
+	// router is the node that connects all others.
 	router = "router"
 	// clientNode is the caller's own namespace.
 	clientNode = "client"
-	// slotNodes is how many nodes the addresses of a slot have room for, the
-	// client included.
+	// slotNodes is the number of nodes in a slot's address range, including the client.
 	slotNodes = 16
 )
 
-// ErrNoNetwork is returned for faults of the network by a lab that has none of
-// its own: one on loopback.
+// ErrNoNetwork is returned for network faults in a lab on loopback.
 var ErrNoNetwork = errors.New("this lab runs on loopback: there is no network between its zones")
 
 // network is the nodes of a lab, each a network namespace, joined by a router.
@@ -44,10 +40,10 @@ type network struct {
 	rules *rules // of the router
 
 	mu    sync.Mutex
-	links map[pair]link // mu; what is wrong, from one node to another
+	links map[pair]link // guarded by mu
 }
 
-// checkNamespaces says what a machine lacks.
+// checkNamespaces checks the machine's prerequisites for a lab in namespaces.
 func checkNamespaces() error {
 	if os.Geteuid() != 0 {
 		return errors.New("a lab in network namespaces needs root: run it as root, or without namespaces")
@@ -63,7 +59,7 @@ func checkNamespaces() error {
 	return nil
 }
 
-// newNetwork makes the namespaces and what joins them.
+// newNetwork creates the namespaces and the router.
 func newNetwork(ctx context.Context, s *slot, nodes []string) (n *network, err error) {
 	n = &network{slot: s, nodes: append([]string{clientNode}, nodes...), links: make(map[pair]link)}
 	defer func() {
@@ -75,8 +71,6 @@ func newNetwork(ctx context.Context, s *slot, nodes []string) (n *network, err e
 	own := []string{"netns add " + routerNamespace}
 	routing := []string{"link set lo up"}
 	for number, node := range n.nodes {
-		// Packets come back to the router from the relay's device: their
-		// sender is not behind it, which is no offence here.
 		routing = append(routing, "address add "+n.gateway(number)+"/30 dev "+node, "link set "+node+" up")
 		if node == clientNode {
 			own = append(own, "link add name client netns "+routerNamespace+" type veth peer name "+s.link(),
@@ -115,7 +109,8 @@ func newNetwork(ctx context.Context, s *slot, nodes []string) (n *network, err e
 	return n, n.filter()
 }
 
-// routeAll has the calling thread's namespace pass packets on.
+// routeAll enables forwarding in the calling thread's namespace. It turns off the
+// reverse path filter, because delayed packets return through the relay's device.
 func routeAll() error {
 	for name, value := range map[string]string{"ip_forward": "1", "conf/all/rp_filter": "0", "conf/all/send_redirects": "0"} {
 		if err := os.WriteFile("/proc/sys/net/ipv4/"+name, []byte(value), 0); err != nil {
@@ -125,10 +120,10 @@ func routeAll() error {
 	return nil
 }
 
-// number is that of a node, and -1 where there is no such node.
+// number returns a node's number, or -1 for an unknown node.
 func (n *network) number(node string) int { return slices.Index(n.nodes, node) }
 
-// subnetOf is the third byte of the addresses of node number of a slot.
+// subnetOf returns the third byte of a node's address.
 func subnetOf(slot, number int) int { return slot*slotNodes + number }
 
 func hostOf(slot, number int) string { return fmt.Sprintf("10.77.%d.2", subnetOf(slot, number)) }
@@ -143,7 +138,7 @@ func (n *network) all() string { return fmt.Sprintf("10.77.%d.0/20", subnetOf(n.
 
 func (n *network) namespace(node string) string { return n.slot.namespace(node) }
 
-// close removes all that newNetwork made. It does not give the slot up.
+// close removes everything that newNetwork created. It does not release the slot.
 func (n *network) close() error {
 	var err error
 	if n.relay != nil {
@@ -174,22 +169,12 @@ func (n *network) within(node string, do func() error) error {
 	return <-done
 }
 
-// dial connects from within a node, whatever is wrong between the nodes.
-func (n *network) dial(ctx context.Context, node, address string) (conn net.Conn, err error) {
-	err = n.within(node, func() error {
-		var dialer net.Dialer
-		conn, err = dialer.DialContext(ctx, "tcp", address)
-		return err
-	})
-	return conn, err
-}
-
-// errStuckInNamespace: a thread did not get back into its own namespace.
+// errStuckInNamespace means that a thread could not return to its original namespace.
 var errStuckInNamespace = errors.New("return from a namespace")
 
-// inNamespace runs do in a namespace, on the calling thread, which must be locked. It
-// comes back: a main thread that stayed would show its namespace as that of the
-// whole process (/proc/self/net), and keep it alive.
+// inNamespace runs do in a namespace on the calling thread, which must be locked. It
+// then switches back: a main thread that stayed would keep the namespace alive, and show
+// it as the whole process's (/proc/self/net).
 func inNamespace(namespace string, do func() error) error {
 	home, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
@@ -217,15 +202,18 @@ func ip(ctx context.Context, namespace string, commands ...string) error {
 	if namespace != "" {
 		args = append([]string{"-netns", namespace}, args...)
 	}
-	return feed(exec.CommandContext(ctx, "ip", args...), strings.Join(commands, "\n"))
+	_, err := runCommand(ctx, strings.Join(commands, "\n"), "ip", args...)
+	return err
 }
 
-// feed runs a command on a text and returns an error in the command's words.
-func feed(command *exec.Cmd, text string) error {
-	var said bytes.Buffer
-	command.Stdin, command.Stderr = strings.NewReader(text), &said
-	if err := command.Run(); err != nil {
-		return fmt.Errorf("%s: %w: %s", command.Args[0], err, oneLine(said.String()))
+// runCommand runs a program and returns its output on one line. An error includes the output.
+func runCommand(ctx context.Context, input, program string, args ...string) (string, error) {
+	command := exec.CommandContext(ctx, program, args...)
+	command.Stdin = strings.NewReader(input)
+	raw, err := command.CombinedOutput()
+	output := strings.Join(strings.Fields(string(raw)), " ")
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", program, err, output)
 	}
-	return nil
+	return output, nil
 }

@@ -140,7 +140,7 @@ func TestNetworkBlocksOneWay(t *testing.T) {
 	}
 	sound := func(from, to string) {
 		t.Helper()
-		if err := l.Impaired(t.Context(), from, to); err == nil || !strings.Contains(err.Error(), "nothing is wrong") {
+		if err := l.Impaired(t.Context(), from, to); err == nil || !strings.Contains(err.Error(), "not impaired") {
 			t.Errorf("%s to %s: %v", from, to, err)
 		}
 	}
@@ -377,7 +377,7 @@ func TestImpaired(t *testing.T) {
 			l := wired(t)
 			done(t, c.cut(l))
 			done(t, l.Impaired(t.Context(), "az1", "az2"))
-			_, err := l.network.ask(t.Context(), c.revert[0], c.revert[1:]...)
+			_, err := l.network.onRouter(t.Context(), "", c.revert[0], c.revert[1:]...)
 			done(t, err)
 			if err := l.Impaired(t.Context(), "az1", "az2"); err == nil || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("reverted by somebody else: %v, want %q", err, c.says)
@@ -424,7 +424,7 @@ func TestNetworkRefuses(t *testing.T) {
 func TestLabsLiveSideBySide(t *testing.T) {
 	first, second := wired(t), wired(t)
 	if first.network.slot.number == second.network.slot.number {
-		t.Fatal("two living labs have one slot")
+		t.Fatal("two running labs have one slot")
 	}
 	a, b := first.mailbox(t, "az1", 0), second.mailbox(t, "az1", 0)
 	a.reaches(first.mailbox(t, "client", 0), true)

@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// startTimeout bounds how long a part may take to listen when it is started
-// again and ctx has no end of its own.
+// startTimeout limits how long a restarted part may take to listen.
 const startTimeout = 30 * time.Second
 
 // Kinds of parts.
@@ -23,7 +22,7 @@ const (
 	instancePart = "instance"
 )
 
-// part is one process of the lab: what it is, and the process that it is now.
+// part is one component of the lab, with its current process.
 type part struct {
 	kind string
 	name string // "az1/edge"
@@ -31,18 +30,18 @@ type part struct {
 	// Of an instance.
 	id, version string
 	args        []string
-	address     string // it listens there once it serves; "" when addressFile tells
+	address     string // where it listens; "" if addressFile has it
 	// addressFile is written by the process once it listens.
 	addressFile string
 
 	// Guarded by Lab.mu.
 	binary   string
 	process  *process
-	expected bool // its end is somebody's drill
+	expected bool // its exit is not a failure of the lab
 }
 
-// Parts are the lab's processes: "az1/edge", "az1/etcd" (on loopback "etcd"),
-// "az1/user-service v2-beta", "w1/consul".
+// Parts returns the names of the lab's processes: "az1/edge", "az1/etcd" (on loopback
+// "etcd"), "az1/user-service v2-beta", "w1/consul".
 func (l *Lab) Parts() []string {
 	names := make([]string, len(l.parts))
 	for n, p := range l.parts {
@@ -51,8 +50,8 @@ func (l *Lab) Parts() []string {
 	return names
 }
 
-// Nodes are the lab's zones and its witnesses; none on loopback, where there is
-// no network between them.
+// Nodes returns the lab's zones and witnesses. On loopback there is no network, and it
+// returns none.
 func (l *Lab) Nodes() []string {
 	if !l.opts.Namespaces {
 		return nil
@@ -73,60 +72,50 @@ func (l *Lab) part(name string) (*part, error) {
 	return nil, fmt.Errorf("no part %q: there are %s", name, strings.Join(l.Parts(), ", "))
 }
 
-// Pid is the process id of a part that runs.
+// Pid returns the process id of a running part.
 func (l *Lab) Pid(name string) (int, error) {
-	p, err := l.part(name)
-	if err != nil {
-		return 0, err
-	}
-	process, err := l.running(p)
+	_, process, err := l.running(name)
 	if err != nil {
 		return 0, err
 	}
 	return process.command.Process.Pid, nil
 }
 
-// running is the process of a part that has not ended.
-func (l *Lab) running(p *part) (*process, error) {
+// running returns a part and its process, or an error if that has exited.
+func (l *Lab) running(name string) (*part, *process, error) {
+	p, err := l.part(name)
+	if err != nil {
+		return nil, nil, err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p.process == nil || !p.process.running() {
-		return nil, fmt.Errorf("%s does not run: %w", p.name, os.ErrProcessDone)
+		return nil, nil, fmt.Errorf("%s is not running: %w", name, os.ErrProcessDone)
 	}
-	return p.process, nil
+	return p, p.process, nil
 }
 
-// Signal sends a signal to a part. If it ends of it, the lab goes on; after
-// SIGKILL, Signal waits for that. Signal 0 is sent to nobody and asks whether
-// it runs. The error of a part that has ended is an [os.ErrProcessDone].
+// Signal sends a signal to a part. If the part exits because of it, the lab keeps
+// running. After SIGKILL, Signal waits for the exit. Signal 0 only checks that the part
+// is running. For a part that has exited, the error wraps [os.ErrProcessDone].
 func (l *Lab) Signal(name string, signal syscall.Signal) error {
-	p, err := l.part(name)
+	p, process, err := l.running(name)
 	if err != nil {
 		return err
-	}
-	process, err := l.running(p)
-	if err != nil {
-		return fmt.Errorf("signal %s: %w", signal, err)
 	}
 	if signal != 0 && signal != syscall.SIGSTOP && signal != syscall.SIGCONT {
 		l.mu.Lock()
 		p.expected = true
 		l.mu.Unlock()
 	}
-	if err := process.command.Process.Signal(signal); err != nil {
-		if errors.Is(err, os.ErrProcessDone) {
-			<-process.exited // so that whoever hears it can start it again
-		}
-		return fmt.Errorf("signal %s to %s: %w", signal, name, err)
+	err = process.command.Process.Signal(signal)
+	if errors.Is(err, os.ErrProcessDone) || err == nil && signal == syscall.SIGKILL {
+		<-process.exited // so that the caller can restart it
 	}
-	if signal == syscall.SIGKILL {
-		<-process.exited
-	}
-	return nil
+	return err
 }
 
-// SetBinary has a part run another program from its next start on; "" is the
-// lab's own again.
+// SetBinary sets the program for a part's next start. "" restores the lab's own.
 func (l *Lab) SetBinary(name, path string) error {
 	p, err := l.part(name)
 	if err != nil {
@@ -149,15 +138,14 @@ func executable(path string) error {
 		return err
 	}
 	if info.IsDir() || info.Mode()&0o111 == 0 {
-		return fmt.Errorf("%s is no program", path)
+		return fmt.Errorf("%s is not executable", path)
 	}
 	return nil
 }
 
-// Start starts a part that has ended, with the arguments it had, and returns
-// once it listens. An error is also that it runs already, or that it ended
-// before it listened. A part that does not listen in time is killed, so that it can be
-// started again.
+// Start restarts a part with its previous arguments and waits until it listens. It fails
+// if the part is already running or exits first. A part that does not listen in time is
+// killed, so that it can be started again.
 func (l *Lab) Start(ctx context.Context, name string) error {
 	p, err := l.part(name)
 	if err != nil {
@@ -169,21 +157,15 @@ func (l *Lab) Start(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	ticker := time.NewTicker(pollInterval)
-	defer ticker.Stop()
-	for {
-		err := l.listens(ctx, p)
-		if err == nil {
-			break
-		}
+	for err := l.listens(ctx, p); err != nil; err = l.listens(ctx, p) {
 		select {
 		case <-ctx.Done():
 			_ = process.command.Process.Kill() // it may have ended by now
 			<-process.exited
 			return fmt.Errorf("start %s: it does not listen: %w", name, err)
 		case <-process.exited:
-			return fmt.Errorf("start %s: it ended at once: %s", name, process.describe())
-		case <-ticker.C:
+			return fmt.Errorf("start %s: it exited before listening: %s", name, process.describe())
+		case <-time.After(pollInterval):
 		}
 	}
 	l.mu.Lock()
@@ -192,29 +174,24 @@ func (l *Lab) Start(ctx context.Context, name string) error {
 	return nil
 }
 
-// start starts the process of a part that has none. Until it is known to
-// listen, its end is the caller's to judge.
+// start starts a part's process. The caller handles an exit before the part listens.
 func (l *Lab) start(p *part) (*process, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
-	case <-l.ended: // nobody would end it
+	case <-l.ended: // nothing would stop the process
 		return nil, fmt.Errorf("start %s: the lab has ended", p.name)
 	default:
 	}
 	if p.process != nil && p.process.running() {
-		return nil, fmt.Errorf("start %s: it runs", p.name)
+		return nil, fmt.Errorf("start %s: it is already running", p.name)
 	}
 	if p.addressFile != "" {
 		if err := os.Remove(p.addressFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, fmt.Errorf("start %s: %w", p.name, err)
 		}
 	}
-	var namespace string
-	if l.network != nil {
-		namespace = l.network.namespace(p.node)
-	}
-	process, err := l.spawner.start(p.name, namespace, p.binary, p.args, l.out)
+	process, err := startProcess(p.name, l.Namespace(p.node), p.binary, p.args, l.out)
 	if err != nil {
 		return nil, err
 	}
@@ -229,8 +206,8 @@ func (l *Lab) start(p *part) (*process, error) {
 	return process, nil
 }
 
-// listens is nil when a part takes connections. It is asked from within the
-// part's own node: what is wrong with the network is no matter here.
+// listens checks that a part accepts connections from its own node, which network faults
+// do not affect.
 func (l *Lab) listens(ctx context.Context, p *part) error {
 	address, err := l.addressOf(p)
 	if err != nil {
@@ -249,16 +226,20 @@ func (l *Lab) addressOf(p *part) (string, error) {
 	}
 	text, err := os.ReadFile(p.addressFile)
 	if err != nil {
-		return "", fmt.Errorf("%s has not said where it listens: %w", p.name, err)
+		return "", fmt.Errorf("%s has not written its address file: %w", p.name, err)
 	}
 	return string(text), nil
 }
 
-// dial connects from within a node, whatever is wrong between the nodes.
-func (l *Lab) dial(ctx context.Context, node, address string) (net.Conn, error) {
+// dial connects from inside a node.
+func (l *Lab) dial(ctx context.Context, node, address string) (conn net.Conn, err error) {
+	var dialer net.Dialer
 	if l.network == nil {
-		var dialer net.Dialer
 		return dialer.DialContext(ctx, "tcp", address)
 	}
-	return l.network.dial(ctx, node, address)
+	err = l.network.within(node, func() (err error) {
+		conn, err = dialer.DialContext(ctx, "tcp", address)
+		return err
+	})
+	return conn, err
 }

@@ -87,7 +87,7 @@ func testKillAndStart(t *testing.T, s *started) {
 	const part = "az1/edge"
 	before, err := s.Pid(part)
 	done(t, err)
-	if err := s.Start(t.Context(), part); err == nil || !strings.Contains(err.Error(), "it runs") {
+	if err := s.Start(t.Context(), part); err == nil || !strings.Contains(err.Error(), "it is already running") {
 		t.Errorf("start of what runs: %v", err)
 	}
 	done(t, s.Signal(part, 0))
@@ -125,7 +125,7 @@ func testKillAndStart(t *testing.T, s *started) {
 		return nil
 	})
 	done(t, s.Start(t.Context(), instance))
-	eventually(t, "all is as it was", func() error { return s.serving(t.Context()) })
+	eventually(t, "all is as it was", func() error { return s.onEdges(s.serving)(t.Context()) })
 }
 
 func testFreeze(t *testing.T, s *started) {
@@ -173,11 +173,11 @@ func testBehave(t *testing.T, s *started) {
 	address, err := s.addressOf(p)
 	done(t, err)
 	get := func() error {
-		return s.callFrom(t.Context(), "az1", http.MethodGet, address, "/api/v1/users/1", nil, nil)
+		return s.get(t.Context(), "az1", "http://"+address+"/api/v1/users/1", nil, nil)
 	}
 	// A busy machine may not answer a call in its time.
 	eventually(t, "it answers", get)
-	eventually(t, "it is told to fail", func() error { return s.Behave(t.Context(), part, 100, 0) })
+	eventually(t, "it is simulated failure", func() error { return s.Behave(t.Context(), part, 100, 0) })
 	eventually(t, "it fails", func() error {
 		if err := get(); err == nil || !strings.Contains(err.Error(), "503") {
 			return fmt.Errorf("found %w, want 503", err)
@@ -285,7 +285,7 @@ func testBinary(t *testing.T, s *started) {
 		t.Errorf("start of a program that ends: %v", err)
 	}
 	eventually(t, "the lab goes on", func() error {
-		if !strings.Contains(s.log.String(), "ended (exit status 3); the others go on") {
+		if !strings.Contains(s.log.String(), "ended (exit status 3); the other processes keep running") {
 			return errors.New("it does not say so")
 		}
 		return nil
@@ -297,7 +297,7 @@ func testBinary(t *testing.T, s *started) {
 			t.Errorf("%s is taken for a program", bad)
 		}
 	}
-	eventually(t, "all is as it was", func() error { return s.serving(t.Context()) })
+	eventually(t, "all is as it was", func() error { return s.onEdges(s.serving)(t.Context()) })
 }
 
 // testAdministration: off loopback nobody gets in without a token.

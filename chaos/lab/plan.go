@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// plan lists the parts in the order in which they start. What they are told,
-// equip knows.
+// plan returns the parts in start order. configure adds their arguments later.
 func (l *Lab) plan() []*part {
 	var parts []*part
 	if l.opts.Namespaces {
@@ -43,7 +42,7 @@ func (l *Lab) plan() []*part {
 	return parts
 }
 
-// program is what runs a part unless SetBinary says otherwise.
+// program returns a part's default binary.
 func (l *Lab) program(p *part) string {
 	if p.kind == consulPart {
 		return l.opts.Consul
@@ -51,7 +50,7 @@ func (l *Lab) program(p *part) string {
 	return l.opts.Binary
 }
 
-// configure gives each part its arguments, and the settings that they name.
+// configure sets each part's arguments and writes its configuration files.
 func (l *Lab) configure() error {
 	if err := l.writeConfig(); err != nil {
 		return err
@@ -74,7 +73,8 @@ func (l *Lab) configure() error {
 	return nil
 }
 
-// configureEtcd makes one member of each zone's in namespaces, else the only one.
+// configureEtcd sets up a cluster member in namespaces, or the single member on
+// loopback.
 func (l *Lab) configureEtcd(p *part) {
 	if !l.opts.Namespaces {
 		p.address = loopback(l.opts.Etcd)
@@ -94,8 +94,8 @@ func (l *Lab) configureEtcd(p *part) {
 	}
 }
 
-// configureInstance has an instance of the sample service register with its own
-// zone's edge, and move on from there.
+// configureInstance lets a sample instance register with its zone's edge, and fall back
+// to the others.
 func (l *Lab) configureInstance(p *part) {
 	z, _ := l.zone(p.node)
 	edges := []string{l.Edge(p.node).Admin}

@@ -6,43 +6,24 @@ import (
 	"github.com/grayfed/grayfed/chaos/lab/freeport"
 )
 
-// port is one that a lab on loopback needs.
-type port struct {
-	owner, flag string
-	number      int
-	udp         bool
-}
-
-func (l *Lab) ports() []port {
-	ports := []port{
-		{"etcd", "--etcd-port", l.opts.Etcd, false},
-		{"etcd's peer listener", "--etcd-peer-port", l.opts.EtcdPeer, false},
-	}
-	for _, z := range l.opts.Zones {
-		ports = append(ports,
-			port{z.Name + "'s data listener", "--data-ports", z.Data, false},
-			port{z.Name + "'s admin listener", "--admin-ports", z.Admin, false},
-			port{z.Name + "'s gossip", "--gossip-ports", z.Gossip, false},
-			port{z.Name + "'s gossip", "--gossip-ports", z.Gossip, true},
-		)
-		if z.DNS != 0 {
-			ports = append(ports,
-				port{z.Name + "'s name server", "--dns-ports", z.DNS, false},
-				port{z.Name + "'s name server", "--dns-ports", z.DNS, true},
-			)
+// checkPorts checks that the ports of a lab on loopback are free.
+func (l *Lab) checkPorts() (first error) {
+	check := func(owner, flag string, port int, networks ...string) {
+		for _, network := range networks {
+			if err := freeport.Probe(network, port); err != nil && first == nil {
+				first = fmt.Errorf("%s cannot use %s: %w; choose another port with %s", owner, loopback(port), err, flag)
+			}
 		}
 	}
-	return ports
-}
-
-// probe reports a port that somebody else listens on.
-func probe(p port) error {
-	network := "tcp"
-	if p.udp {
-		network = "udp"
+	check("etcd", "--etcd-port", l.opts.Etcd, "tcp")
+	check("etcd's peer listener", "--etcd-peer-port", l.opts.EtcdPeer, "tcp")
+	for _, z := range l.opts.Zones {
+		check(z.Name+"'s data listener", "--data-ports", z.Data, "tcp")
+		check(z.Name+"'s admin listener", "--admin-ports", z.Admin, "tcp")
+		check(z.Name+"'s gossip", "--gossip-ports", z.Gossip, "tcp", "udp")
+		if z.DNS != 0 {
+			check(z.Name+"'s DNS server", "--dns-ports", z.DNS, "tcp", "udp")
+		}
 	}
-	if err := freeport.Probe(network, p.number); err != nil {
-		return fmt.Errorf("%s cannot have %s: %w; choose another with %s", p.owner, loopback(p.number), err, p.flag)
-	}
-	return nil
+	return first
 }

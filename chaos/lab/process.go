@@ -9,7 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -17,8 +17,7 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
-// grace is how long a process may take to end after SIGTERM before it is
-// killed.
+// grace is the time between SIGTERM and SIGKILL.
 const grace = 5 * time.Second
 
 // process is one child of the lab.
@@ -29,83 +28,51 @@ type process struct {
 	err     error         // set before exited is closed
 }
 
-// spawner starts processes from one operating-system thread that lives as long
-// as the lab: Linux kills a child with Pdeathsig when the thread that started
-// it ends, not when the process does.
-type spawner struct {
-	requests chan func()
-	ending   chan struct{}
-	done     chan struct{}
-}
-
-func newSpawner() *spawner {
-	return &spawner{requests: make(chan func()), ending: make(chan struct{}), done: make(chan struct{})}
-}
-
-func (s *spawner) run() {
-	runtime.LockOSThread()
-	defer close(s.done)
-	for {
-		select {
-		case request := <-s.requests:
-			request()
-		case <-s.ending:
-			return
-		}
-	}
-}
-
-func (s *spawner) stop() {
-	close(s.ending)
-	<-s.done
-}
-
-// start runs binary with args in a namespace and copies its output, line by
-// line and prefixed with name, to out. Namespace "" is where the lab runs; one
-// lab's are all the one or all the other.
-func (s *spawner) start(name, namespace, binary string, args []string, out *lineWriter) (*process, error) {
+// startProcess runs binary in a network namespace, or in the caller's if that is "". It copies
+// the output to out, with name before each line.
+func startProcess(name, namespace, binary string, args []string, out *lineWriter) (*process, error) {
 	p := &process{name: name, command: exec.Command(binary, args...), exited: make(chan struct{})}
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
 	p.command.Stdout, p.command.Stderr = writer, writer
-	// A group of its own keeps the terminal's Ctrl-C from the children: the
-	// lab ends them in order. Pdeathsig ends them when the lab is killed.
+	// A separate process group keeps Ctrl-C from the children, so the lab can stop them in
+	// order. Pdeathsig kills them if the lab is killed.
 	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	started := make(chan error, 1)
-	launch := func() {
+	started := make(chan error)
+	go func() {
+		// Linux sends Pdeathsig when the thread that started the child ends, not the process.
+		// So this goroutine keeps its thread until the child has exited.
+		runtime.LockOSThread()
+		var err error
 		if namespace == "" {
-			started <- guard.Do(p.command.Start)
-			return
+			err = guard.Do(p.command.Start)
+		} else {
+			err = inNamespace(namespace, p.command.Start) // the child inherits it
 		}
-		started <- inNamespace(namespace, p.command.Start) // the child inherits it
-	}
-	select {
-	case s.requests <- launch:
-		err = <-started
-	case <-s.ending:
-		err = errors.New("the lab ends")
-	}
-	err = errors.Join(err, writer.Close())
-	if err != nil {
+		if started <- err; err == nil {
+			p.wait(reader, out)
+			runtime.UnlockOSThread()
+		}
+	}()
+	if err := errors.Join(<-started, writer.Close()); err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", name, err), reader.Close())
 	}
-	go p.wait(reader, out)
 	return p, nil
 }
 
 func (p *process) wait(output io.ReadCloser, out *lineWriter) {
 	defer close(p.exited)
 	copied := make(chan struct{})
-	var unheard error
+	var copyErr error
 	go func() {
 		defer close(copied)
-		unheard = guard.Do(func() error {
+		copyErr = guard.Do(func() error {
 			out.copy(p.name, output)
 			return nil
 		})
-		_, _ = io.Copy(io.Discard, output) // a process that is not read would stand still
+		_, _ = io.Copy(io.Discard, output) // a process blocks if its output is not read
 	}()
 	p.err = p.command.Wait()
 	select {
@@ -114,7 +81,7 @@ func (p *process) wait(output io.ReadCloser, out *lineWriter) {
 	}
 	closed := output.Close()
 	<-copied
-	p.err = errors.Join(p.err, closed, unheard)
+	p.err = errors.Join(p.err, closed, copyErr)
 }
 
 // running reports whether the process has not ended.
@@ -127,8 +94,7 @@ func (p *process) running() bool {
 	}
 }
 
-// killed reports whether it ended by a signal: somebody's drill, not its own
-// failure.
+// killed reports whether the process was ended by a signal instead of failing by itself.
 func (p *process) killed() bool {
 	exit, ok := errors.AsType[*exec.ExitError](p.err)
 	if !ok {
@@ -145,27 +111,20 @@ func (p *process) describe() string {
 	return p.err.Error()
 }
 
-// terminate asks all processes to end, waits, and kills those that do not in time or
-// when ctx ends.
-func terminate(ctx context.Context, processes []*process) {
-	for _, p := range processes {
-		if p.running() {
-			_ = p.command.Process.Signal(syscall.SIGTERM)
-			_ = p.command.Process.Signal(syscall.SIGCONT) // one that is frozen hears nothing
-		}
+// terminate sends SIGTERM to the parts and waits for them. It kills those that are still running
+// after the grace period, or when ctx ends.
+func terminate(ctx context.Context, parts []*part) {
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	parts = slices.DeleteFunc(parts, func(p *part) bool { return p.process == nil })
+	for _, p := range parts {
+		child := p.process.command.Process
+		_ = child.Signal(syscall.SIGTERM)
+		_ = child.Signal(syscall.SIGCONT)                   // a frozen process handles no signals
+		context.AfterFunc(ctx, func() { _ = child.Kill() }) // does nothing after the exit
 	}
-	timer := time.NewTimer(grace)
-	defer timer.Stop()
-	for _, p := range processes {
-		select {
-		case <-p.exited:
-			continue
-		case <-timer.C:
-			timer.Reset(0) // the others have had their time too
-		case <-ctx.Done():
-		}
-		_ = p.command.Process.Kill()
-		<-p.exited
+	for _, p := range parts {
+		<-p.process.exited
 	}
 }
 
@@ -176,7 +135,7 @@ type lineWriter struct {
 	width int // prefixes are padded to it
 }
 
-// maxLine bounds what one line may take of memory; longer ones are cut.
+// maxLine is the length in bytes at which log lines are truncated.
 const maxLine = 64 << 10
 
 func (w *lineWriter) copy(name string, from io.Reader) {
@@ -196,5 +155,5 @@ func (w *lineWriter) copy(name string, from io.Reader) {
 func (w *lineWriter) print(name, line string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, _ = fmt.Fprintf(w.out, "%s%s | %s\n", name, strings.Repeat(" ", max(0, w.width-len(name))), line)
+	_, _ = fmt.Fprintf(w.out, "%-*s | %s\n", w.width, name, line)
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,37 +24,36 @@ const (
 	// routing table that leads there.
 	relayLink  = "slow"
 	relayTable = 77
-	// relayQueue is how many packets one slow way holds (tc-netem's limit).
+	// relayQueue is the number of packets that a slow link holds (tc-netem's default limit).
 	relayQueue = 1000
 	maxPacket  = 64 << 10
 )
 
-// relay holds packets up: it takes them from a device that the router sends
-// them to, and gives them back when their time has come. TCP and UDP are slow
-// alike, in one direction at a time.
+// relay delays packets. It reads them from a TUN device of the router and writes them
+// back when they are due. It works for TCP and UDP, separately per direction.
 type relay struct {
 	device io.ReadWriteCloser
 
-	mu     sync.Mutex
-	queues map[flow]*delayQueue // mu
-	closed bool                 // mu
-	err    error                // mu; see failed
 	ending chan struct{}
 	wg     sync.WaitGroup
+
+	mu     sync.Mutex // guards the following, and the queues' delay, rate and free
+	queues map[flow]*delayQueue
+	closed bool
+	err    error
 }
 
 type flow struct{ from, to netip.Addr }
 
-// delayQueue is a line that packets of one flow stand in.
+// delayQueue holds the packets of one flow.
 type delayQueue struct {
 	queue   chan packet
 	carried atomic.Int64
-	dropped atomic.Int64 // beyond the queue, or refused by the device
+	dropped atomic.Int64 // the queue was full, or the write failed
 
-	mu    sync.Mutex
-	delay time.Duration // mu
-	rate  int64         // mu; bytes per second, 0: no limit
-	free  time.Time     // mu; when the packets so far have been sent at that rate
+	delay time.Duration
+	rate  int64     // bytes per second; 0: unlimited
+	free  time.Time // when the queued packets will have been sent at that rate
 }
 
 type packet struct {
@@ -73,18 +73,18 @@ func (n *network) openRelay(ctx context.Context) (*relay, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make the device of slow links: %w", err)
+		return nil, fmt.Errorf("make the TUN device for slow links: %w", err)
 	}
 	err = ip(ctx, n.namespace(router), "link set "+relayLink+" up",
 		fmt.Sprintf("route add default dev %s table %d", relayLink, relayTable))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("set up the device of slow links: %w", err), device.Close())
+		return nil, errors.Join(fmt.Errorf("set up the TUN device for slow links: %w", err), device.Close())
 	}
 	return newRelay(device), nil
 }
 
-// openTUN makes a device of IP packets in the calling thread's namespace. It is
-// gone when the file is closed.
+// openTUN creates a TUN device in the calling thread's namespace. Closing the file
+// removes it.
 func openTUN(name string) (*os.File, error) {
 	fd, err := unix.Open(tunDevice, unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -101,53 +101,48 @@ func openTUN(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), tunDevice), nil
 }
 
-// set makes the packets of one flow slow from now on.
+// set sets the delay and the bandwidth of a flow.
 func (r *relay) set(key flow, delay time.Duration, rate int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.queues[key]
-	if w == nil && !r.closed {
-		w = &delayQueue{queue: make(chan packet, relayQueue)}
-		r.queues[key] = w
-		r.wg.Go(func() {
-			err := guard.Do(func() error {
-				r.release(w)
-				return nil
-			})
-			r.fail(err)
-		})
+	if r.closed {
+		return
 	}
-	if w != nil {
-		w.set(delay, rate)
+	q := r.queues[key]
+	if q == nil {
+		q = &delayQueue{queue: make(chan packet, relayQueue)}
+		r.queues[key] = q
+		r.wg.Go(func() { r.fail(guard.Do(func() error { r.release(q); return nil })) })
 	}
+	q.delay, q.rate, q.free = delay, rate, time.Time{}
 }
 
-// fail notes why packets are not given back any more, unless err is nil.
+// fail records why the relay stopped delivering packets. It ignores nil.
 func (r *relay) fail(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.err = errors.Join(r.err, err)
 }
 
-// failed is what broke was told.
+// failed returns the errors that fail has recorded.
 func (r *relay) failed() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
 }
 
-// counts are the packets of one flow so far.
+// counts returns the packet counts of a flow.
 func (r *relay) counts(key flow) (carried, dropped int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := r.queues[key]
-	if w == nil {
+	q := r.queues[key]
+	if q == nil {
 		return 0, 0
 	}
-	return w.carried.Load(), w.dropped.Load()
+	return q.carried.Load(), q.dropped.Load()
 }
 
-// run takes packets in until the relay is closed.
+// run reads packets until the relay is closed.
 func (r *relay) run() error {
 	buffer := make([]byte, maxPacket)
 	for {
@@ -164,22 +159,33 @@ func (r *relay) run() error {
 	}
 }
 
-// enqueue puts a packet in its line. The router sends IPv4 of slow ways alone;
-// whatever else comes is not for anybody.
+// enqueue queues a copy of a packet, or drops it if the queue is full. It ignores
+// everything except IPv4 packets of slow links.
 func (r *relay) enqueue(data []byte) {
 	from, to, ok := addresses(data)
 	if !ok {
 		return
 	}
 	r.mu.Lock()
-	w := r.queues[flow{from, to}]
-	r.mu.Unlock()
-	if w != nil {
-		w.push(time.Now(), data)
+	defer r.mu.Unlock()
+	q := r.queues[flow{from, to}]
+	if q == nil {
+		return
 	}
+	if len(q.queue) == cap(q.queue) {
+		q.dropped.Add(1)
+		return
+	}
+	if now := time.Now(); q.free.Before(now) {
+		q.free = now
+	}
+	if q.rate > 0 {
+		q.free = q.free.Add(time.Duration(int64(len(data)) * int64(time.Second) / q.rate))
+	}
+	q.queue <- packet{due: q.free.Add(q.delay), data: slices.Clone(data)} // cannot block: there is room, and no other sender
 }
 
-// addresses are those of an IPv4 packet (RFC 791).
+// addresses returns the source and destination of an IPv4 packet (RFC 791).
 func addresses(data []byte) (from, to netip.Addr, ok bool) {
 	if len(data) < 20 || data[0]>>4 != 4 || int(binary.BigEndian.Uint16(data[2:])) > len(data) {
 		return from, to, false
@@ -187,43 +193,13 @@ func addresses(data []byte) (from, to netip.Addr, ok bool) {
 	return netip.AddrFrom4([4]byte(data[12:])), netip.AddrFrom4([4]byte(data[16:])), true
 }
 
-func (w *delayQueue) set(delay time.Duration, rate int64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.delay, w.rate, w.free = delay, rate, time.Time{}
-}
-
-// push queues a copy of a packet, or drops it when the line is full. One
-// goroutine pushes.
-func (w *delayQueue) push(now time.Time, data []byte) {
-	if len(w.queue) == cap(w.queue) {
-		w.dropped.Add(1)
-		return
-	}
-	w.queue <- packet{due: w.due(now, len(data)), data: append([]byte(nil), data...)}
-}
-
-// due is when a packet that comes now has been sent at the rate, and has
-// travelled.
-func (w *delayQueue) due(now time.Time, size int) time.Time {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.free.Before(now) {
-		w.free = now
-	}
-	if w.rate > 0 {
-		w.free = w.free.Add(time.Duration(int64(size) * int64(time.Second) / w.rate))
-	}
-	return w.free.Add(w.delay)
-}
-
-// release gives the packets of one line back in their order.
-func (r *relay) release(w *delayQueue) {
+// release writes the packets of a queue back in order, each when it is due.
+func (r *relay) release(q *delayQueue) {
 	for {
 		select {
 		case <-r.ending:
 			return
-		case p := <-w.queue:
+		case p := <-q.queue:
 			if wait := time.Until(p.due); wait > 0 {
 				select {
 				case <-r.ending:
@@ -232,10 +208,10 @@ func (r *relay) release(w *delayQueue) {
 				}
 			}
 			if _, err := r.device.Write(p.data); err != nil {
-				w.dropped.Add(1)
+				q.dropped.Add(1)
 				continue
 			}
-			w.carried.Add(1)
+			q.carried.Add(1)
 		}
 	}
 }

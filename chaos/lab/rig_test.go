@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -91,8 +90,9 @@ func start(t *testing.T, opts Options) *started {
 
 // asks sends a request through a zone's edge, as a client does.
 func (s *started) asks(zone, tag string, timeout time.Duration) error {
-	client := &http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	return ask(s.t.Context(), client, s.Edge(zone).Data, tag)
+	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
+	defer cancel()
+	return s.checkVersion(ctx, zone, tag)
 }
 
 func (s *started) serves(zone string) {

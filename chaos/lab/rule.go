@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rule is one of a router's routing rules: packets of a flow go by a table, or
-// nowhere when that is 0.
+// rule is a routing rule: a flow's packets use a routing table, or are dropped if it is
+// 0.
 type rule struct {
 	flow
 	input    string // the device that they come from; "" is any
@@ -18,9 +18,8 @@ type rule struct {
 	priority uint32
 }
 
-// rules changes the routing rules of a namespace. It speaks to the kernel
-// itself: a partition is several changes, and a process for each would draw it
-// out over a quarter of a second.
+// rules changes the routing rules of a namespace over netlink. A partition needs several
+// changes, and running ip(8) for each would spread it over a quarter of a second.
 type rules struct {
 	mu       sync.Mutex
 	socket   int    // mu; -1 once it is closed
@@ -50,8 +49,8 @@ func (r *rules) close() error {
 	return err
 }
 
-// set adds a rule, or deletes it. Adding what is there and deleting what is not
-// are errors.
+// set adds or deletes a rule. Adding an existing rule or deleting a missing one is an
+// error.
 func (r *rules) set(on bool, what rule) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,7 +71,7 @@ func (r *rules) set(on bool, what rule) error {
 		}
 		sequence, code, ok := acknowledged(answer[:n])
 		switch {
-		case !ok || sequence != r.sequence: // a late answer to one that was given up
+		case !ok || sequence != r.sequence: // a late answer to an earlier request
 		case code != 0:
 			return fmt.Errorf("change a routing rule: %w", unix.Errno(code))
 		default:
@@ -81,7 +80,7 @@ func (r *rules) set(on bool, what rule) error {
 	}
 }
 
-// encode is the message of rtnetlink(7), by the kernel's fib_rules.h.
+// encode returns the rtnetlink(7) message, as defined in the kernel's fib_rules.h.
 func (w *rule) encode(kind, flags uint16, sequence uint32) []byte {
 	native := binary.NativeEndian
 	action := byte(unix.FR_ACT_TO_TBL)
@@ -117,8 +116,8 @@ func (w *rule) encode(kind, flags uint16, sequence uint32) []byte {
 	return message
 }
 
-// acknowledged reads the kernel's answer to a message: its number, and the
-// error, 0 for none.
+// acknowledged parses the kernel's acknowledgement: its sequence number and errno, 0 for
+// success.
 func acknowledged(answer []byte) (sequence uint32, code int32, ok bool) {
 	native := binary.NativeEndian
 	if len(answer) < unix.SizeofNlMsghdr+4 || native.Uint16(answer[4:]) != unix.NLMSG_ERROR {

@@ -14,23 +14,22 @@ import (
 )
 
 const (
-	// slots is how many labs can run at once: their names and addresses differ
-	// by the slot.
+	// slots is the number of labs that can run at once. Each slot has its own names and
+	// addresses.
 	slots = 16
-	// slotFolder has a lock file per slot that was ever used. The kernel takes
-	// a lock from its owner when that dies, however it dies.
+	// slotFolder has one lock file per slot. The kernel releases a lock when its owner dies.
 	slotFolder = "/run/grayfed-lab"
 )
 
-// slot is the right to names and addresses of its number.
+// slot is a lab's exclusive claim to a set of names and addresses.
 type slot struct {
 	number int
 	lock   *os.File
 }
 
-// takeSlot takes the first slot that no living lab has. What dead ones left
-// behind is removed, in all slots; removed names it. The folder is removed like
-// that if this lab dies; "" is none.
+// takeSlot locks the first free slot. It cleans up after dead labs in all slots and
+// returns what it removed. If this lab dies, a later one removes folder too, unless that
+// is "".
 func takeSlot(ctx context.Context, folder string) (taken *slot, removed []string, err error) {
 	if err := os.MkdirAll(slotFolder, 0o755); err != nil {
 		return nil, nil, fmt.Errorf("take a slot for the lab: %w", err)
@@ -47,19 +46,14 @@ func takeSlot(ctx context.Context, folder string) (taken *slot, removed []string
 		}
 		left, err := s.sweep(ctx)
 		removed = append(removed, left...)
-		if err != nil {
-			return nil, nil, errors.Join(err, s.release(), taken.release())
+		if err == nil && taken == nil {
+			taken = s
+		} else if err = errors.Join(err, s.release()); err != nil {
+			return nil, nil, errors.Join(err, taken.release())
 		}
-		if taken != nil {
-			if err := s.release(); err != nil {
-				return nil, nil, errors.Join(err, taken.release())
-			}
-			continue
-		}
-		taken = s
 	}
 	if taken == nil {
-		return nil, nil, fmt.Errorf("all %d slots are taken by living labs: processes %s", slots, strings.Join(owners, ", "))
+		return nil, nil, fmt.Errorf("all %d slots are taken by running labs: processes %s", slots, strings.Join(owners, ", "))
 	}
 	if err := taken.writeOwner(folder); err != nil {
 		return nil, nil, errors.Join(err, taken.release())
@@ -67,7 +61,8 @@ func takeSlot(ctx context.Context, folder string) (taken *slot, removed []string
 	return taken, removed, nil
 }
 
-// lockSlot returns nil and the owner where the slot is taken.
+// lockSlot locks slot n. If it is taken, lockSlot returns nil and the owner's process
+// id.
 func lockSlot(n int) (*slot, string, error) {
 	path := filepath.Join(slotFolder, strconv.Itoa(n))
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
@@ -85,30 +80,24 @@ func lockSlot(n int) (*slot, string, error) {
 	return nil, "", errors.Join(fmt.Errorf("lock slot %d: %w", n, err), file.Close())
 }
 
-// writeOwner writes who owns the slot, for the people who find it taken, and the
-// folder that is to go with it.
+// writeOwner records this process's id and its temporary folder in the lock file.
 func (s *slot) writeOwner(folder string) error {
 	if err := s.lock.Truncate(0); err != nil {
-		return fmt.Errorf("sign slot %d: %w", s.number, err)
+		return err
 	}
-	if _, err := s.lock.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"+folder+"\n"), 0); err != nil {
-		return fmt.Errorf("sign slot %d: %w", s.number, err)
-	}
-	return nil
+	_, err := s.lock.WriteAt(fmt.Appendf(nil, "%d\n%s\n", os.Getpid(), folder), 0)
+	return err
 }
 
-// readOwner reads what sign wrote.
+// readOwner reads what writeOwner wrote.
 func readOwner(lock *os.File) (owner, folder string, err error) {
 	text, err := io.ReadAll(io.NewSectionReader(lock, 0, 1<<16))
-	if err != nil {
-		return "", "", fmt.Errorf("read who owns a slot: %w", err)
-	}
 	owner, folder, _ = strings.Cut(string(text), "\n")
-	return owner, strings.TrimSuffix(folder, "\n"), nil
+	return owner, strings.TrimSuffix(folder, "\n"), err
 }
 
-// release gives the slot up. The file stays: removing it would let two labs
-// lock two files of one name.
+// release unlocks the slot. The file stays: removing it would let two labs lock two
+// files of the same name.
 func (s *slot) release() error {
 	if s == nil {
 		return nil
@@ -119,19 +108,18 @@ func (s *slot) release() error {
 func (s *slot) namespace(node string) string { return s.prefix() + node }
 func (s *slot) prefix() string               { return fmt.Sprintf("grayfed%d-", s.number) }
 
-// link is the caller's end of the connection to the router.
+// link returns the name of the caller's interface to the router.
 func (s *slot) link() string { return fmt.Sprintf("grayfed%d", s.number) }
 
-// sweep removes the namespaces, the link and the folder of this slot, and names
-// them. With a namespace goes what is in it: links, the relay's device, routing
-// rules and those of the packet filter.
+// sweep removes the slot's namespaces, link and folder, and returns their names. A
+// namespace takes its devices, routing rules and packet filter with it.
 func (s *slot) sweep(ctx context.Context) (removed []string, err error) {
 	entries, err := os.ReadDir(namespaceFolder)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("look for namespaces of slot %d: %w", s.number, err)
 	}
-	// The link would go with the router, but only when the kernel gets around to
-	// it, and a new lab needs its name at once.
+	// The kernel would remove the link with the router, but asynchronously, and a new lab
+	// needs its name immediately.
 	var commands []string
 	if _, err := os.Stat("/sys/class/net/" + s.link()); err == nil {
 		commands = append(commands, "link delete "+s.link())

@@ -349,7 +349,7 @@ func TestDevDrills(t *testing.T) {
 		return nil
 	})
 	eventually(t, "it is told", func() error {
-		if !strings.Contains(d.output(), "az2/user-service v1      | ended (exited); the others go on") {
+		if !strings.Contains(d.output(), "az2/user-service v1      | ended (exited); the other processes keep running") {
 			return errors.New("it is not")
 		}
 		return nil

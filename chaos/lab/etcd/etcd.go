@@ -16,9 +16,8 @@ import (
 )
 
 const (
-	// startTimeout bounds how long the only member may take to elect itself; it
-	// takes a tenth of a second where the disk is well. One of several waits
-	// for the others, as long as it is let.
+	// startTimeout limits how long a single member may take to elect itself, normally a
+	// tenth of a second. A cluster member waits for the others without a limit.
 	startTimeout = 15 * time.Second
 	// A lab's members are on one machine, where an answer takes far less than a
 	// millisecond. An election is due after five missed heartbeats, the fewest
@@ -28,21 +27,21 @@ const (
 	electionMS  = 500
 )
 
-// Options say where the member listens and keeps its data.
+// Options configures the member.
 type Options struct {
 	Name    string // of this member
-	DataDir string // made where there is none
+	DataDir string // created if missing
 	Client  string // host:port for clients
 	Peer    string // host:port for peers
-	// Cluster has all members, as etcd spells it: "az1=http://10.0.0.1:2380,...".
-	// Empty: this one is alone.
+	// Cluster lists all members in etcd's format: "az1=http://10.0.0.1:2380,...". Defaults
+	// to this member alone.
 	Cluster string
 }
 
 // Run serves until ctx ends. It returns an error when the member cannot start
 // or stops by itself.
 func Run(ctx context.Context, opts Options) error {
-	// etcd itself would end the process where the folder cannot be made.
+	// etcd itself would exit the process if it could not create the folder.
 	if err := os.MkdirAll(opts.DataDir, 0o700); err != nil {
 		return fmt.Errorf("start etcd: %w", err)
 	}
@@ -75,7 +74,7 @@ func Run(ctx context.Context, opts Options) error {
 	} else {
 		starting = nil
 	}
-	// A lab is thrown away: a power cut may cost it its registrations.
+	// A lab is disposable, so a power cut may lose its data.
 	cfg.UnsafeNoFsync = true
 
 	server, err := embed.StartEtcd(cfg)
@@ -90,7 +89,7 @@ func Run(ctx context.Context, opts Options) error {
 	case <-ctx.Done():
 		return nil
 	}
-	// What an end that is wanted does to open listeners are no errors.
+	// During shutdown, etcd logs its closed listeners as errors.
 	defer level.SetLevel(zap.FatalLevel)
 	select {
 	case err := <-server.Err():
@@ -102,8 +101,8 @@ func Run(ctx context.Context, opts Options) error {
 	}
 }
 
-// newLog writes lines that people read. Warnings are left out: they are about
-// clusters of more than a lab's.
+// newLog returns a human-readable logger. etcd's warnings are omitted: they concern
+// production clusters.
 func newLog(level zap.AtomicLevel) (*zap.Logger, error) {
 	c := zap.NewProductionConfig()
 	c.Level, c.Encoding, c.DisableStacktrace = level, "console", true

@@ -13,9 +13,9 @@ import (
 	"syscall"
 )
 
-// Ports are given out in blocks, one block to a process. All are below those
-// that the kernel gives to outgoing connections. A block is larger than what the
-// tests of a package take: a port that is given again may still wait for its server.
+// Each process gets one block of ports, below the kernel's ephemeral range. A block is
+// larger than what one package's tests need, because a reused port may still be waiting
+// for its first server.
 const (
 	firstPort = 10_000
 	blockSize = 1_000
@@ -26,11 +26,11 @@ var own struct {
 	sync.Mutex
 	lock  net.Listener // on the block's first port, for as long as the process runs
 	first int
-	used  int // how many ports have been given out, or were taken
+	used  int // ports handed out or found in use
 }
 
-// Take returns n ports that are free for TCP and UDP. It gives a port again only
-// after all others of its block, and never one that another process may get.
+// Take returns n ports that are free for TCP and UDP. It reuses a port only after all
+// others of its block, and never returns one that another process may get.
 func Take(n int) ([]int, error) {
 	own.Lock()
 	defer own.Unlock()
@@ -40,10 +40,7 @@ func Take(n int) ([]int, error) {
 		}
 	}
 	ports := make([]int, 0, n)
-	for range blockSize - 1 {
-		if len(ports) == n {
-			break
-		}
+	for tries := 1; tries < blockSize && len(ports) < n; tries++ {
 		port := own.first + 1 + own.used%(blockSize-1)
 		own.used++
 		if free(port) {

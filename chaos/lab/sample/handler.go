@@ -14,10 +14,10 @@ import (
 
 const healthPath = "/healthz"
 
-// maxDelay bounds what an instance can be told to wait with every answer.
+// maxDelay is the largest Behaviour.Delay.
 const maxDelay = time.Minute
 
-// identity is what the service answers.
+// identity is the service's response.
 type identity struct {
 	Service  string `json:"service"`
 	Version  string `json:"version"`
@@ -26,9 +26,9 @@ type identity struct {
 	ID       string `json:"id,omitempty"` // of the user that was asked for
 }
 
-// Behaviour is the body of PUT /chaos: how the instance fails its clients from
-// now on. Its health endpoint stays well, as it does in a grey failure. The
-// zero value reverts it.
+// Behaviour is the body of PUT /chaos: the errors and the delay that the instance
+// simulates. Its health check keeps passing, as in a gray failure. The zero value
+// restores it.
 type Behaviour struct {
 	ErrorPercent int                 `json:"error_percent"` // of requests answered 503; 0 to 100
 	Delay        federation.Duration `json:"delay"`         // before each answer; 0 to 1 min
@@ -66,7 +66,7 @@ func (h *handler) answer(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(mine) // a client that is gone needs no answer
 }
 
-// behave answers as it was told to.
+// behave answers according to the current Behaviour.
 func (h *handler) behave(w http.ResponseWriter, r *http.Request) {
 	b := h.behaviour.Load()
 	if b.Delay > 0 {
@@ -77,7 +77,7 @@ func (h *handler) behave(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if rand.IntN(100) < b.ErrorPercent {
-		http.Error(w, "told to fail", http.StatusServiceUnavailable)
+		http.Error(w, "simulated failure", http.StatusServiceUnavailable)
 		return
 	}
 	h.answer(w, r)

@@ -1,8 +1,9 @@
 // Package sample is an instance of the lab's service: a small HTTP server that
-// says which one it is, registered with the federation.
+// identifies itself in its responses and registers with the federation.
 package sample
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,28 +22,24 @@ import (
 const (
 	// ttl is short, so that an instance that is killed is soon gone from a lab.
 	ttl = 5 * time.Second
-	// leaveTimeout bounds the drain, and then the rest of the leaving: a lab
-	// that ends waits for it.
+	// leaveTimeout limits draining and deregistering, each. A stopping lab waits for both.
 	leaveTimeout = time.Second
 )
 
-// Options say which instance it is.
+// Options configures an instance.
 type Options struct {
 	Service string
 	Zone    string
 	Region  string
 	Version string
-	// ID is the same after a restart: an instance that comes back takes its
-	// place again. Default "zone-version".
+	// ID stays the same across restarts. Defaults to "zone-version".
 	ID     string
 	Listen string   // ip:port; default a free port of 127.0.0.1
 	Edges  []string // URLs of the edges' APIs, the nearest first
-	// TokenFile has the token for the edges, CAFile has who signed
-	// their certificates; both may be "".
+	// TokenFile and CAFile are the optional credentials for the edges' APIs.
 	TokenFile string
 	CAFile    string
-	// AddressFile is written once it listens: whoever started it learns its
-	// address there; "" writes none.
+	// AddressFile, if set, receives the address once the instance listens.
 	AddressFile string
 	Output      io.Writer // the log
 }
@@ -51,12 +48,7 @@ func (o *Options) validate() error {
 	if o.Service == "" || o.Zone == "" || o.Version == "" || o.Output == nil {
 		return errors.New("a sample instance needs a service, a zone, a version and an output")
 	}
-	if o.ID == "" {
-		o.ID = o.Zone + "-" + o.Version
-	}
-	if o.Listen == "" {
-		o.Listen = "127.0.0.1:0"
-	}
+	o.ID, o.Listen = cmp.Or(o.ID, o.Zone+"-"+o.Version), cmp.Or(o.Listen, "127.0.0.1:0")
 	return nil
 }
 
@@ -71,7 +63,11 @@ func Run(ctx context.Context, opts Options) error {
 		return fmt.Errorf("listen for requests: %w", err)
 	}
 	if opts.AddressFile != "" {
-		if err := writeAddress(opts.AddressFile, listener.Addr()); err != nil {
+		part := opts.AddressFile + ".part" // renamed, so that a reader never sees half an address
+		if err = os.WriteFile(part, []byte(listener.Addr().String()), 0o644); err == nil {
+			err = os.Rename(part, opts.AddressFile)
+		}
+		if err != nil {
 			return errors.Join(err, listener.Close())
 		}
 	}
@@ -93,7 +89,7 @@ func Run(ctx context.Context, opts Options) error {
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 
-	// Not derived from ctx: the heartbeats go on while it drains.
+	// Not cancelled with ctx: heartbeats continue during the drain.
 	beating, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	registered := make(chan error, 1)
@@ -110,28 +106,16 @@ func Run(ctx context.Context, opts Options) error {
 	drain, cancel := context.WithTimeout(beating, leaveTimeout)
 	defer cancel()
 	if err := errors.Join(registration.Drain(drain), registration.AwaitIdle(drain)); err != nil {
-		log.Warn("drain was cut short", "error", err)
+		log.Warn("drain did not finish, deregistering anyway", "error", err)
 	}
 	stop()
 	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
 	if err := registration.Deregister(leave); err != nil {
-		log.Warn("instance is left to its ttl", "error", err)
+		log.Warn("deregistration failed, the instance will expire after its TTL", "error", err)
 	}
 	// Requests that still run have had their time.
 	return errors.Join(<-registered, server.Close(), ignoreClosed(<-served))
-}
-
-// writeAddress appears as a whole: who waits for the file reads no half of it.
-func writeAddress(path string, address net.Addr) error {
-	part := path + ".part"
-	if err := os.WriteFile(part, []byte(address.String()), 0o644); err != nil {
-		return fmt.Errorf("write the address: %w", err)
-	}
-	if err := os.Rename(part, path); err != nil {
-		return fmt.Errorf("write the address: %w", err)
-	}
-	return nil
 }
 
 func ignoreClosed(err error) error {
