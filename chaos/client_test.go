@@ -158,7 +158,7 @@ func TestIdleConnectionsBreak(t *testing.T) {
 	if o := askOnce(t, c, job{}); o.failure != "" || requests.Load() != 3 {
 		t.Errorf("idempotent: %q after %d requests, want one more on another connection", o.failure, requests.Load())
 	}
-	// Connection 1 goes on; make it idle no more, so that a new even one comes.
+	// Connection 1 continues; make it idle no more, so that a new even one comes.
 	c.pools[0].close()
 	if o := askOnce(t, c, job{}); o.failure != "" {
 		t.Fatal(o.failure)

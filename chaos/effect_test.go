@@ -117,7 +117,7 @@ func TestRevertsBackwards(t *testing.T) {
 	})
 }
 
-// TestPanicsBeside: whatever panics beside the run ends it, with all reverted.
+// TestPanicsBeside: whatever panics during the run ends it, with all reverted.
 func TestPanicsBeside(t *testing.T) {
 	long := func(d *Drill) { d.Load.Duration, d.Faults[0].For = time.Hour, 0 }
 	for name, change := range map[string]func(*runner){

@@ -34,7 +34,7 @@ func TestSums(t *testing.T) {
 		steps: []stepTimes{{name: "x", loses: []int{0}, begun: 3 * time.Second, revertBegun: 5 * time.Second, revertDone: 6 * time.Second}},
 		outcomes: []outcome{
 			request(0, 1*time.Second, ms, "early"),             // before the fault: lost
-			request(0, 2990*ms, 20*ms, "in flight"),            // under way in the edge that dies
+			request(0, 2990*ms, 20*ms, "in flight"),            // in flight in the edge that dies
 			request(0, 2990*ms, 5*ms, ""),                      // answered before it
 			request(0, 4*time.Second, ms, "refused"),           // in the dead edge
 			request(0, 6*time.Second+2999*ms, ms, "returning"), // reverted, and on its way back

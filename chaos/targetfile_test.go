@@ -227,7 +227,7 @@ func TestCommandIsBounded(t *testing.T) {
 	}
 }
 
-// TestInjectionsAreCutShortLate: one that is killed half-way may go on elsewhere,
+// TestInjectionsAreCutShortLate: one that is killed half-way may continue elsewhere,
 // after it was reverted.
 func TestInjectionsAreCutShortLate(t *testing.T) {
 	dir := t.TempDir()

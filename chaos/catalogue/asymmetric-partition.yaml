@@ -1,11 +1,10 @@
-# Ways between the zones and the witnesses are cut at random, each by itself, as
-# the seed draws them; with --runs each run draws others. Clients reach every
-# edge all the time, so none may be sent to the standby. Left out are draws that
-# hide every primary from the standby and from Consul's quorum at once: who is
-# there cannot tell that from their death. A zone's edges may be cut off from
-# etcd, from each other's instances and from Consul: each primary serves on.
+# One-way links between the zones and the witnesses are blocked at random. With --runs,
+# each run uses the next seed. Clients always reach every edge, so DNS must never return
+# the standby. A primary may lose etcd, Consul and the other zones' instances, and must
+# keep serving. Draws that hide all primaries from both the standby and Consul's quorum
+# are skipped: that looks exactly like their death.
 name: asymmetric-partition
-about: ways between zones are cut at random, each by itself; no standby comes in while a primary serves
+about: random one-way links between zones are blocked; the standby stays out of DNS while a primary serves
 needs_dns: true
 load:
   rate: 300

@@ -1,9 +1,9 @@
-# Both primaries go silent and die. The standby az3 must be in DNS within 5 s
-# (a DNS switch without it was published at 12.7 s), and it has no canaries:
-# strict requests would rightly be refused, so none are sent, and permissive
-# ones may fall back. What enters az3 meanwhile is served there.
+# Both primaries drop off the network and die. The standby az3 must be in DNS within 5 s
+# (a published DNS failover took 12.7 s). It has no canaries, so the drill sends no
+# strict requests, and permissive ones may fall back. Requests sent directly to az3 are
+# served there throughout.
 name: az-loss-both-primaries
-about: az1 and az2 go silent and die; the standby az3 takes over by DNS
+about: az1 and az2 drop off the network and die; the standby az3 takes over by DNS
 needs_dns: true
 load:
   rate: 2000
@@ -20,7 +20,7 @@ faults:
       - {kind: partition, from: [az1, az2], client: true}
       - {kind: kill, parts: ["az1/*", "az2/*"]}
 slo:
-  lost_idempotent_percent: 0.5 # tagged ones that az3 had under way in one and retried in the other
+  lost_idempotent_percent: 0.5 # tagged requests that az3 had in flight to one primary and retried in the other
   dns: 5s
   detected: {within: 5s, by: [gossip, requests]}
 budget_percent: 10

@@ -1,9 +1,9 @@
-# The AZ goes silent at once, as in a power cut: no packet leaves or enters it,
-# so nobody is told by a reset connection, and its processes die behind that.
-# Requests that enter az2 and az3 must not notice for longer than a second:
-# connecting to az1 takes 250 ms to fail, then another zone's endpoint is tried.
+# Like a power cut: the zone drops off the network first and its processes die
+# afterwards, so no peer sees a connection reset. Requests to az2 and az3 may be
+# affected for at most a second: connecting to az1 fails after 250 ms, and then the edge
+# tries another zone.
 name: az-loss
-about: az1 goes silent and dies; requests that enter other zones go on, and DNS leads clients away from it
+about: az1 drops off the network and dies; other zones keep serving, and DNS moves clients to them
 load:
   rate: 2000
   duration: 18s
@@ -20,7 +20,7 @@ faults:
       - {kind: kill, parts: ["az1/*"]}
 slo:
   lost_idempotent_percent: 0.01
-  fallbacks: 0 # canaries live in az2 all the time
+  fallbacks: 0 # az2 always has canaries
   in_band: 1s
   dns: 5s
   detected: {within: 5s, by: [gossip, requests]}

@@ -1,8 +1,8 @@
-# az1 is cut off from the other zones and the witnesses, and its clients still
-# reach it. It must go on serving them from its own instances, and no standby
-# may be sent to clients that reach a healthy primary.
+# az1 is cut off from the other zones and the witnesses, but its clients still reach it.
+# It must keep serving them from its own instances. DNS must not return the standby
+# while clients reach a healthy primary.
 name: az-partition
-about: az1 is cut off from all others but its clients; both sides go on serving
+about: az1 is cut off from everything except its clients; both sides keep serving
 load:
   rate: 500
   duration: 18s

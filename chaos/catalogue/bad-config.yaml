@@ -1,7 +1,7 @@
-# Documents that do not hold together are pushed to every zone. Each edge
-# refuses them as a whole, says so, and goes on with those it has.
+# An invalid set of documents is pushed to every zone. Each edge rejects the whole set,
+# reports that, and keeps its previous documents.
 name: bad-config
-about: invalid documents are pushed to all edges; they are refused and no request notices
+about: invalid documents are pushed to all edges; they are rejected, and no request is affected
 load:
   rate: 500
   duration: 12s

@@ -1,9 +1,9 @@
-# The files of az1's TLS certificate are replaced by a pair that has expired, as
-# when a renewal fails, while the one in force is still valid. The edge must keep
-# that one and take the next good one without a restart: no client may notice,
-# not even those of TLS at az1, which connect often enough to meet a change.
+# Like a failed renewal: az1's certificate file is replaced by an expired one while the
+# active certificate is still valid. The edge must keep the active one, and load the
+# next valid one without a restart. The TLS clients reconnect often, so they would see a
+# bad certificate.
 name: cert-expiry
-about: az1's edge is handed an expired TLS certificate, which it must not put in force; no request notices
+about: the edge of az1 gets an expired TLS certificate; it keeps the valid one, and no request is affected
 load:
   rate: 500
   duration: 16s

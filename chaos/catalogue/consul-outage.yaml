@@ -1,7 +1,7 @@
-# All of Consul is gone: nothing changes in band, DNS goes on answering by gossip
-# and probes, and the standby stays out, since no leader says that it is needed.
+# All Consul servers are down. Routing is not affected, and DNS answers from gossip and
+# probes. The standby stays out, because no Consul leader confirms that it is needed.
 name: consul-outage
-about: all Consul servers are gone and come back; no request fails and no standby comes in
+about: all Consul servers are killed and restarted; no request fails, and the standby stays out of DNS
 needs_dns: true
 load:
   rate: 500

@@ -1,7 +1,7 @@
-# The edge hangs with its sockets open: connections to it succeed and nobody
-# answers, which only probes and gossip can tell.
+# The edge hangs with its sockets open: connections succeed, but nothing answers. Only
+# probes and gossip can detect that.
 name: edge-freeze
-about: the edge of az1 hangs and goes on later; its clients are led away, other zones do not notice
+about: the edge of az1 hangs and later resumes; DNS moves its clients, and other zones are not affected
 load:
   rate: 500
   duration: 16s

@@ -1,7 +1,7 @@
-# Only the edge dies: its connections are reset at once, its instances live and
-# stay registered, so nothing that enters elsewhere may be lost.
+# Only the edge dies. Its connections are reset immediately, and its instances stay up
+# and registered. Requests to other edges must not be lost.
 name: edge-kill
-about: the edge of az1 is killed and started again; instances there go on and are reached from other zones
+about: the edge of az1 is killed and restarted; other zones still reach the instances of az1
 load:
   rate: 500
   duration: 14s

@@ -1,10 +1,9 @@
-# The canaries of one zone answer 503 while their health endpoint stays well: a
-# grey failure that probes cannot see. Outcomes of requests eject them; until
-# then idempotent requests are retried elsewhere, within the retry budget. They
-# come back a little at a time, since probes say that they are well, and are
-# ejected again: there is no moment from which on nothing is touched.
+# A gray failure: one zone's canaries answer 503 while their health checks pass. Outlier
+# detection ejects them. Until then, idempotent requests are retried elsewhere, within
+# the retry budget. Since their probes pass, the canaries return gradually and are
+# ejected again, so the drill sets no recovery time.
 name: error-subset
-about: the v2-beta instances of az1 answer 503 to 60% of requests with well probes; they are ejected by what requests see
+about: the v2-beta instances of az1 fail 60% of requests but pass health checks; outlier detection ejects them
 load:
   rate: 500
   duration: 16s
@@ -17,7 +16,7 @@ faults:
     do:
       - {kind: subset-errors, parts: ["az1/user-service v2-beta*"], percent: 60}
 slo:
-  lost_idempotent_percent: 1 # five failures in a row eject; until then some are lost
+  lost_idempotent_percent: 1 # ejection takes five consecutive failures; some requests are lost until then
   fallbacks: 0
   detected: {within: 5s, of: [az1], by: [health]}
 budget_percent: 5

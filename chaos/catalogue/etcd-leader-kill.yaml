@@ -1,7 +1,7 @@
 # etcd elects another leader within about a second. Requests never wait for
 # etcd, so none may be lost or slow.
 name: etcd-leader-kill
-about: the leader of etcd is killed and comes back; no request notices
+about: the etcd leader is killed and restarted; no request is affected
 load:
   rate: 500
   duration: 14s

@@ -1,7 +1,7 @@
-# All of etcd is gone for longer than the sample instances' ttl and the edges'
-# leases. Edges go on with their last good snapshot; not one request fails.
+# etcd is down for longer than the sample instances' TTL and the edges' leases. Edges
+# keep routing on their last good snapshot.
 name: etcd-outage
-about: all members of etcd are gone and come back; no request fails
+about: all etcd members are killed and restarted; no request fails
 load:
   rate: 500
   duration: 30s

@@ -1,7 +1,7 @@
-# Edges hear nothing of each other and believe each other dead. Their data path
-# is well, so nothing may be lost: gossip decides health, never existence.
+# Edges receive no gossip and consider each other dead. The data path still works, so
+# nothing may be lost: gossip decides how healthy instances are, not which exist.
 name: gossip-loss
-about: edges hear no gossip of each other; no request fails and no standby comes in
+about: gossip between the edges is blocked; no request fails, and the standby stays out of DNS
 load:
   rate: 500
   duration: 20s

@@ -1,11 +1,9 @@
-# Packets go one way and not the other, five times and each time elsewhere: the
-# one side hears the other and is not heard. Opinions differ then, and nobody may
-# act on its own in a way that hurts: no standby while a primary serves, no
-# request lost for good. Each edge reaches canaries all the time, and never are
-# both primaries cut off from Consul's quorum at once: who is there cannot tell
-# that from their death.
+# Five partitions, one after another, each in one direction only. The two sides then
+# disagree about who is alive, and neither may cause harm by acting on its own view.
+# Every edge always reaches some canaries. The primaries are never both cut off from
+# Consul's quorum, because that looks exactly like their death.
 name: one-way-partition
-about: packets are lost one way between zones, five times elsewhere; all go on serving and no standby comes in
+about: five one-way partitions between zones, in turn; all zones keep serving, and the standby stays out of DNS
 load:
   rate: 500
   duration: 43s
@@ -22,7 +20,7 @@ faults:
 slo:
   lost_idempotent_percent: 0.01
   fallbacks: 0
-  in_band: 3s # an endpoint that some see and some do not is tried now and then
+  in_band: 3s # an endpoint that only some edges reach is tried again now and then
   dns: 5s
   detected: {within: 5s, of: [az1], by: [gossip, requests]}
 budget_percent: 2

@@ -1,7 +1,7 @@
-# Thousands of instances of another service register at once and heartbeat. The
-# data path shares only the machine with that.
+# Thousands of instances of another service register and send heartbeats. The data path
+# shares nothing with them except the machine.
 name: registration-storm
-about: 2,000 instances register within ten seconds; requests keep their pace
+about: 2,000 instances register within ten seconds; request latency stays low
 load:
   rate: 500
   duration: 18s

@@ -1,9 +1,9 @@
-# One edge after another leaves DNS, drains, and comes back as another version
-# of the program (--binary; without it the same one), and is rolled back the
-# same way. Clients go by DNS, as those that survive an upgrade must; between
-# two edges there is time for the first to be in DNS again.
+# One edge after another leaves DNS, drains, and restarts as the version given by
+# --binary (by default the same one). The rollback works the same way. All clients use
+# DNS, which they need to survive an upgrade. The delay lets each edge return to DNS
+# before the next one leaves.
 name: rolling-upgrade
-about: all edges are upgraded to another version of the program and rolled back, one by one; clients by DNS lose nothing
+about: the edges are upgraded and rolled back one by one; clients that use DNS lose no request
 needs_dns: true
 load:
   rate: 500

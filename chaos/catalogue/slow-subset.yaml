@@ -1,8 +1,7 @@
-# Slow is not dead: nobody may be thrown out for it, and nothing may be lost.
-# That tagged requests take as long as the canaries is right; the bound is what
-# the delay adds, and the untagged ones keep their pace.
+# Slow instances must not be ejected, and no request may be lost. Tagged requests may
+# take as much longer as the canaries do. Untagged requests must stay fast.
 name: slow-subset
-about: the v2-beta instances of az1 take 300 ms longer; nothing is lost and nothing piles up
+about: the v2-beta instances of az1 take 300 ms longer; no request is lost, and untagged ones stay fast
 load:
   rate: 500
   duration: 14s

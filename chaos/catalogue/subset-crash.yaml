@@ -1,5 +1,5 @@
-# The canaries of one zone die without a word. Tagged requests that enter there
-# go to the canaries of another zone; the baseline must not answer them.
+# One zone's canaries die without deregistering. Tagged requests to that zone must go to
+# another zone's canaries, not to the baseline.
 name: subset-crash
 about: the v2-beta instances of az1 crash; tagged requests are answered by those of az2
 load:

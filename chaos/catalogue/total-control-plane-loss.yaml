@@ -1,8 +1,7 @@
-# etcd, Consul and gossip are all gone. What is left is each edge alone with its
-# last good snapshot and what it sees of endpoints itself. That is enough to
-# serve; not one request fails.
+# Without etcd, Consul and gossip, each edge has only its last good snapshot and its own
+# observations of endpoints. That must be enough to serve every request.
 name: total-control-plane-loss
-about: etcd, Consul and gossip are all gone at once; no request fails
+about: etcd, Consul and gossip all fail at once; no request fails
 load:
   rate: 500
   duration: 28s

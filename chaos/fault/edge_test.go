@@ -186,7 +186,7 @@ func TestRegistrationStormRefused(t *testing.T) {
 	}
 }
 
-// TestBadConfigurationAtEdge: a real edge refuses what is pushed, goes on with
+// TestBadConfigurationAtEdge: a real edge refuses what is pushed, continues with
 // what it had, and takes it again.
 func TestBadConfigurationAtEdge(t *testing.T) {
 	z, client := newOneZone(t)

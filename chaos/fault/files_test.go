@@ -42,7 +42,7 @@ func holds(t *testing.T, path, want string) {
 		t.Errorf("%s has mode %s and is\n%q\nwant\n%q", path, info.Mode(), found, want)
 	}
 	if entries, err := os.ReadDir(filepath.Dir(path)); err != nil || len(entries) != 1 {
-		t.Errorf("beside it: %v, %v", entries, err)
+		t.Errorf("next to it: %v, %v", entries, err)
 	}
 }
 

@@ -124,7 +124,7 @@ func TestEtcdLeaderUnknown(t *testing.T) {
 }
 
 // TestFreeze: a frozen process takes connections and answers nothing; thawed,
-// the same process goes on.
+// the same process continues.
 func TestFreeze(t *testing.T) {
 	m := zonesOfParts(t)
 	before := m.ask("az1/edge")
@@ -145,7 +145,7 @@ func TestFreeze(t *testing.T) {
 	same(t, "serving after reverting", m.serving(), m.names)
 }
 
-// TestFreezeInPart: only what was frozen is let go on, and what was killed
+// TestFreezeInPart: only what was frozen is resumed, and what was killed
 // meanwhile is no error.
 func TestFreezeInPart(t *testing.T) {
 	m := zonesOfParts(t)

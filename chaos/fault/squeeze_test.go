@@ -210,7 +210,7 @@ func TestSqueezeHomes(t *testing.T) {
 		name, mounts, memberships string
 		own, parent               string
 	}{
-		{"v2: beside its own", v2, "0::/system.slice/lab.service\n", "system.slice/lab.service", "system.slice"},
+		{"v2: next to its own", v2, "0::/system.slice/lab.service\n", "system.slice/lab.service", "system.slice"},
 		{"v2: below the root", v2, "0::/\n", ".", "."},
 		{"v1: below its own", v1, "3:cpu,cpuacct:/lab\n0::/\n", "v1/lab", "v1/lab"},
 		{"both: where the controller is", v2 + v1, "3:cpu,cpuacct:/lab\n0::/system.slice/lab.service\n", "v1/lab", "v1/lab"},

@@ -28,7 +28,7 @@ func TestSqueezeUnified(t *testing.T) {
 			pid := m.parts["az1/edge"].command.Process.Pid
 			squeezed(t, s, pid)
 
-			// Elsewhere than in the root, it is squeezed beside its own cgroup.
+			// Elsewhere than in the root, it is squeezed next to its own cgroup.
 			var u undo
 			if err := s.enable(&u, h.parent); err != nil {
 				t.Fatal(err)

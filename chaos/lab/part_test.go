@@ -115,7 +115,7 @@ func testKillAndStart(t *testing.T, s *started) {
 	}
 	s.serves("az1")
 
-	// What is told to end ends, and the lab goes on.
+	// What is told to end ends, and the lab continues.
 	const instance = "az3/user-service v1"
 	done(t, s.Signal(instance, syscall.SIGTERM))
 	eventually(t, "the instance ends", func() error {
@@ -284,7 +284,7 @@ func testBinary(t *testing.T, s *started) {
 	if err := s.Start(t.Context(), part); err == nil || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("start of a program that ends: %v", err)
 	}
-	eventually(t, "the lab goes on", func() error {
+	eventually(t, "the lab continues", func() error {
 		if !strings.Contains(s.log.String(), "ended (exit status 3); the other processes keep running") {
 			return errors.New("it does not say so")
 		}

@@ -275,7 +275,7 @@ func TestDevIsSteered(t *testing.T) {
 }
 
 // TestDevEdgeDies kills az1's edge: its instances stay registered, a sibling of
-// the region adopts them, and the other zones go on serving. A program that
+// the region adopts them, and the other zones continue serving. A program that
 // somebody else registered moves on as well.
 func TestDevEdgeDies(t *testing.T) {
 	d := startDev(t)

@@ -283,7 +283,7 @@ func drillKills(t *testing.T, d *dev) {
 }
 
 // drillBurns stops an edge that is to serve: the drill ends long before its time,
-// and the edge goes on.
+// and the edge continues.
 func drillBurns(t *testing.T, d *dev) {
 	pids := d.processes("/grayfed edge", filepath.Join("az2", "edge.yaml"))
 	if len(pids) != 1 {

@@ -1,10 +1,9 @@
 #!/bin/sh
-# Breaks and reverts, over ssh as root, what a drill asks for: by-ssh.sh inject or
-# by-ssh.sh revert, with the fault in GRAYFED_FAULT_*. By hand, by-ssh.sh revert
-# without them reverts all that drills have left. The file machines says what is
-# where. All that is broken reverts itself after 15 minutes, even when the drill
-# and the machine that it ran on are gone. Reverting what is not broken is no
-# error.
+# Injects and reverts a drill's faults over ssh, as root. The argument is inject or
+# revert, and the fault is in GRAYFED_FAULT_*. Without these variables, revert
+# undoes everything that drills have left. The file machines lists the services.
+# Every fault reverts itself after 15 minutes, even if the drill's machine is gone.
+# Reverting a fault that is not active succeeds.
 set -eu
 cd "$(dirname "$0")"
 
@@ -13,17 +12,17 @@ usage() {
   exit 2
 }
 
-# refuse WHY: what is not to be broken needs no reverting.
+# refuse REASON fails an injection. A revert succeeds, since nothing was injected.
 refuse() {
-  [ "$what" = inject ] || exit 0
-  echo "nothing was broken: $1" >&2
+  [ "$action" = inject ] || exit 0
+  echo "nothing was injected: $1" >&2
   exit 1
 }
 
 [ $# = 1 ] || usage
-what=$1 kind=${GRAYFED_FAULT_KIND-} meant=${GRAYFED_FAULT_PARTS-}
-case $what:$kind in
-revert:) kind=any meant='*' ;;
+action=$1 kind=${GRAYFED_FAULT_KIND-} patterns=${GRAYFED_FAULT_PARTS-}
+case $action:$kind in
+revert:) kind=any patterns='*' ;;
 inject:) usage ;;
 inject:* | revert:*) ;;
 *) usage ;;
@@ -31,13 +30,13 @@ esac
 case $kind in
 any | kill | freeze) ;;
 subset-crash) kind="kill" ;;
-etcd-gone) kind=kill meant='*/etcd' ;;
-consul-gone) kind=kill meant='*/consul' ;;
+etcd-gone) kind=kill patterns='*/etcd' ;;
+consul-gone) kind=kill patterns='*/consul' ;;
 partition)
-  meant=$(printf '%s\n' "${GRAYFED_FAULT_FROM-}" | sed 's|$|/*|')
-  [ -z "${GRAYFED_FAULT_TO-}" ] || refuse "by-ssh.sh parts zones from all others only"
+  patterns=$(printf '%s\n' "${GRAYFED_FAULT_FROM-}" | sed 's|$|/*|')
+  [ -z "${GRAYFED_FAULT_TO-}" ] || refuse "by-ssh.sh can only partition zones from all other nodes"
   ;;
-*) refuse "by-ssh.sh does not do a fault $kind" ;;
+*) refuse "by-ssh.sh does not support the fault $kind" ;;
 esac
 
 # matches WORD PATTERNS, one pattern a line
@@ -51,33 +50,33 @@ END
   return 1
 }
 
-# on_machine runs there, with WHAT KIND SERVICE HEALTH NEAR: the service's
-# health URL or -, and the addresses that a partition leaves reachable. From
-# before something is broken until it serves again there is a timer
-# drill-SERVICE; the service that it starts reverts.
+# on_machine is the remote script. Its arguments are ACTION KIND SERVICE HEALTH NEAR:
+# HEALTH is the service's health URL or -, and NEAR lists the addresses that stay
+# reachable in a partition. The timer drill-SERVICE exists from before the injection
+# until the service is back. The unit that it starts reverts the fault.
 on_machine=$(
   cat <<'END'
 main() {
-  what=$1 kind=$2 service=$3 health=$4 near=$5
+  action=$1 kind=$2 service=$3 health=$4 near=$5
   [ "$kind" != partition ] || service=partition
-  case $what:$kind in
+  case $action:$kind in
   revert:any) revert_all ;;
   revert:*) revert ;;
   inject:*)
-    ! systemctl --quiet is-active "drill-$service.timer" || fail "$service is broken already, by a drill that has not reverted it"
+    ! systemctl --quiet is-active "drill-$service.timer" || fail "$service still has a fault from an earlier drill"
     "inject_$kind"
     ;;
   esac
 }
 
-# timer COMMANDS: what reverts it by and by. They are in a file, since systemd 252
-# spoils semicolons of a transient unit when it reloads.
+# timer COMMANDS schedules the revert. The commands go into a file, because systemd 252
+# corrupts semicolons in a transient unit when it reloads.
 timer() {
   echo "$1" >"/run/drill-$service.sh"
   systemd-run --quiet --collect --property=Type=oneshot --on-active=15min --unit="drill-$service" /bin/sh "/run/drill-$service.sh"
 }
 
-# It lets through ssh, loopback and what is near.
+# Only ssh, loopback and the addresses in NEAR stay reachable.
 inject_partition() {
   command -v nft >/dev/null || fail "nft is not installed"
   timer "nft delete table inet drill 2>/dev/null || ! nft list table inet drill >/dev/null 2>&1"
@@ -90,9 +89,9 @@ inject_partition() {
 }
 
 inject_kill() {
-  serves || fail "not broken, since it does not serve: $(state)"
-  # Without the drop-in systemd would start it again at once. It comes last, by
-  # its name: one of the operator's may say otherwise.
+  serves || fail "not injected, because the service is already down: $(state)"
+  # The drop-in keeps systemd from restarting the service. Its name sorts last, so it
+  # overrides other drop-ins.
   drop=/run/systemd/system/$service.service.d/zz-drill.conf
   timer "rm -f $drop; systemctl daemon-reload; systemctl start --no-block $service"
   mkdir -p "${drop%/*}"
@@ -101,20 +100,20 @@ inject_kill() {
   systemctl kill --signal=KILL "$service"
   end=$(($(date +%s) + 5))
   while serves; do
-    [ "$(date +%s)" -lt $end ] || fail "not broken: $service serves on, or was started again"
+    [ "$(date +%s)" -lt $end ] || fail "not injected: $service is still serving, or was restarted"
     sleep 0.2
   done
 }
 
 inject_freeze() {
-  serves || fail "not broken, since it does not serve: $(state)"
+  serves || fail "not injected, because the service is already down: $(state)"
   timer "systemctl kill --signal=CONT $service"
   systemctl kill --signal=STOP "$service"
 }
 
 revert() {
   systemctl --quiet is-active "drill-$service.timer" || return 0
-  systemctl start "drill-$service.service" || fail "drill-$service.service failed, which reverts it"
+  systemctl start "drill-$service.service" || fail "the reverting unit drill-$service.service failed"
   end=$(($(date +%s) + 40))
   until [ "$service" = partition ] || serves --fail; do
     [ "$(date +%s)" -lt $end ] || fail "not serving within 40 s: $(state)"
@@ -133,13 +132,14 @@ revert_all() {
   return "$failed"
 }
 
-# serves [--fail]: it runs and answers, with --fail that it is ready.
+# serves [--fail] checks that the service runs and answers; with --fail, that it is
+# ready.
 serves() {
   systemctl --quiet is-active "$service" || return 1
   [ "$health" = - ] || curl --silent --max-time 2 --output /dev/null "$@" "$health"
 }
 
-# state says what is wrong with it.
+# state prints the service's state, for error messages.
 state() {
   systemctl show --property=LoadState,ActiveState,SubState,Result "$service" | paste -sd ' ' | sed "s|^|$service: |"
   [ "$health" = - ] || curl --silent --show-error --fail --max-time 2 --output /dev/null "$health" 2>&1 | sed "s|^|$health: |"
@@ -155,44 +155,45 @@ main "$@"
 END
 )
 
-# near ZONE: the addresses that a cut leaves it, "$client" for the load's machine.
+# near ZONE prints the addresses that a partitioned zone still reaches. "client" stands
+# for the drill's machine.
 near() {
   awk -v zone="$1/" 'index($3, zone) == 1 && !seen[$1]++ { printf "%s%s", comma, $1; comma = "," }' machines
   [ "${GRAYFED_FAULT_CLIENT-}" = 1 ] || printf ,client
 }
 
-# act ADDRESS SERVICE PART: says what fails, and of what.
+# act ADDRESS SERVICE PART runs the remote script and labels its output.
 act() {
   who="$3 at $1" health=-
   case $kind:$3 in
   any:* | partition:*) who=$1 ;;
   *:*/edge) health=http://127.0.0.1:9181/readyz ;; # their health listener
   esac
-  said=$(printf '%s\n' "$on_machine" | ssh -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 -o ServerAliveCountMax=2 \
-    "root@$1" sh -s "$what" "$kind" "$2" "$health" "$(near "${3%%/*}")" 2>&1) && failed=0 || failed=$?
-  [ "$what:$failed" != revert:255 ] || said="$said
-no answer: what is broken there reverts itself 15 minutes after it was broken"
-  [ -z "$said" ] || printf '%s\n' "$said" | sed "s|^|$who: |"
+  output=$(printf '%s\n' "$on_machine" | ssh -o BatchMode=yes -o ConnectTimeout=5 -o ServerAliveInterval=5 -o ServerAliveCountMax=2 \
+    "root@$1" sh -s "$action" "$kind" "$2" "$health" "$(near "${3%%/*}")" 2>&1) && failed=0 || failed=$?
+  [ "$action:$failed" != revert:255 ] || output="$output
+no answer: any fault there reverts itself 15 minutes after its injection"
+  [ -z "$output" ] || printf '%s\n' "$output" | sed "s|^|$who: |"
   return "$failed"
 }
 
-# chosen is what is meant, as in machines; for a cut once a machine.
+# chosen holds the matching lines of machines; for a partition, one per machine.
 chosen=$(while read -r address service part; do
   case $address in '' | '#'*) continue ;; esac
-  ! matches "$part" "$meant" || printf '%s\n' "$address $service $part"
+  ! matches "$part" "$patterns" || printf '%s\n' "$address $service $part"
 done <machines)
-if [ "$what" = inject ]; then
+if [ "$action" = inject ]; then
   while IFS= read -r pattern; do
     printf '%s\n' "$chosen" | (while read -r _ _ part; do ! matches "$part" "$pattern" || exit 0; done && exit 1) ||
       refuse "the file machines has no $pattern"
   done <<END
-$meant
+$patterns
 END
 fi
 [ -n "$chosen" ] || exit 0
 case $kind in any | partition) chosen=$(printf '%s\n' "$chosen" | awk '!seen[$1]++') ;; esac
 
-# All at once: so a zone dies, and one machine that hangs holds up no other.
+# In parallel, so that a zone fails at once and a hanging machine delays no other.
 pids=''
 while read -r address service part; do
   act "$address" "$service" "$part" &
