@@ -78,6 +78,10 @@ func NewAccessLog(o AccessLogOptions) (*AccessLog, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+	metrics, err := newLogMetrics(o.Registerer)
+	if err != nil {
+		return nil, fmt.Errorf("register access log metrics: %w", err)
+	}
 	return &AccessLog{
 		output:  o.Output,
 		queue:   o.Queue,
@@ -86,7 +90,7 @@ func NewAccessLog(o AccessLogOptions) (*AccessLog, error) {
 		filling: &batch{},
 		spare:   &batch{},
 		encoder: encoder{query: o.Query},
-		metrics: newLogMetrics(o.Registerer),
+		metrics: metrics,
 	}, nil
 }
 

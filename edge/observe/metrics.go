@@ -1,8 +1,9 @@
 package observe
 
 import (
+	"cmp"
+
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // logMetrics count the lines of an access log.
@@ -10,13 +11,14 @@ type logMetrics struct {
 	written, dropped, failed prometheus.Counter
 }
 
-func newLogMetrics(reg prometheus.Registerer) logMetrics {
-	f := promauto.With(reg)
-	lost := f.NewCounterVec(prometheus.CounterOpts{
+func newLogMetrics(reg prometheus.Registerer) (m logMetrics, err error) {
+	m.written = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "grayfed_access_log_written_lines_total", Help: "Access log lines written."})
+	lost := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "grayfed_access_log_lost_lines_total", Help: "Access log lines lost, by reason."}, []string{"reason"})
-	return logMetrics{
-		written: f.NewCounter(prometheus.CounterOpts{Name: "grayfed_access_log_written_lines_total", Help: "Access log lines written."}),
-		dropped: lost.WithLabelValues("queue-full"),
-		failed:  lost.WithLabelValues("write-failed"),
+	m.dropped, m.failed = lost.WithLabelValues("queue-full"), lost.WithLabelValues("write-failed")
+	if reg != nil {
+		err = cmp.Or(reg.Register(m.written), reg.Register(lost))
 	}
+	return m, err
 }
