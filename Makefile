@@ -53,6 +53,10 @@ release-check: release ## Build the release a second time, in another folder, an
 demo: build ## Run three zones on this machine (DEMO_FLAGS='--for 30s' stops after 30 s)
 	$(BIN) dev $(DEMO_FLAGS)
 
+.PHONY: recording
+recording: ## Record the README's quick start again, as .github/demo.svg
+	go test -count 1 -run '^TestDemoRecording$$' ./cmd/grayfed -update
+
 .PHONY: consul
 consul: ## Fetch the Consul agent that the tests and the lab run, unless it is installed
 	deploy/consul/fetch.sh

@@ -2,9 +2,11 @@ package main
 
 import (
 	"encoding/pem"
+	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -12,44 +14,39 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 )
 
-// fenced are the YAML blocks of a Markdown file.
-func fenced(t *testing.T, file string) []string {
+// fenced returns the YAML blocks of a Markdown file, including indented ones.
+func fenced(t *testing.T, file string) (blocks []string) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var blocks []string
-	for n, part := range strings.Split(string(text), "\n```") {
-		if block, yaml := strings.CutPrefix(part, "yaml\n"); yaml && n%2 == 1 {
-			blocks = append(blocks, block+"\n")
-		}
+	for _, match := range regexp.MustCompile("(?ms)^( *)```ya?ml(\n.*?)^ *```").FindAllStringSubmatch(readDoc(t, file), -1) {
+		blocks = append(blocks, strings.ReplaceAll(match[2], "\n"+match[1], "\n")[1:])
 	}
 	return blocks
 }
 
-// TestReadmeSettings: whoever copies what the READMEs show has valid settings and
-// documents. A block is what validate takes it for, or a drill, or a target.
+// TestReadmeSettings validates every YAML block of every Markdown file, as a drill, a target,
+// an edge.yaml or documents.
 func TestReadmeSettings(t *testing.T) {
 	edges, documents := 0, 0
-	var blocks []string
-	for _, folder := range []string{"", "edge/config/", "failover/", "chaos/"} {
-		blocks = append(blocks, fenced(t, "../../"+folder+"README.md")...)
+	blocks := make(map[string]string)
+	for _, file := range markdownFiles(t) {
+		for n, block := range fenced(t, file) {
+			blocks[fmt.Sprintf("%s, block %d", file, n+1)] = block
+		}
 	}
-	for n, block := range blocks {
+	for name, block := range blocks {
 		dir := writeFiles(t, "block.yaml", block)
 		file := filepath.Join(dir, "block.yaml")
 		switch {
 		case strings.Contains(block, "\nfaults:\n") && strings.Contains(block, "\nslo:"):
 			if _, err := chaos.ReadDrill(file); err != nil {
-				t.Errorf("block %d: %v\n%s", n, err, block)
+				t.Errorf("%s: %v\n%s", name, err, block)
 			}
 		case strings.Contains(block, "\nrequest:") && strings.Contains(block, "\nedges:"):
 			readTarget(t, block)
 		default:
 			report, err := config.Validate([]string{file})
 			if err != nil {
-				t.Errorf("block %d: %v\n%s", n, err, block)
+				t.Errorf("%s: %v\n%s", name, err, block)
 				continue
 			}
 			if len(report.Bootstraps) > 0 {
