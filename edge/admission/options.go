@@ -1,4 +1,4 @@
-// Package admission queues a bounded number of requests until a slot is free.
+// Package admission limits extra work: a queue for requests without a slot, and a budget for retries.
 package admission
 
 import (

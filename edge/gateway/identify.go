@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"encoding/binary"
 	"net/netip"
 	"slices"
 	"strings"
@@ -62,12 +63,14 @@ func validID(id string) bool {
 	return true
 }
 
-// newID writes 128 random bits as hexadecimal digits.
+// newID formats 128 random bits as hexadecimal digits.
 func newID(buf *[32]byte, high, low uint64) string {
-	const digits = "0123456789abcdef"
-	for i := range 16 {
-		buf[i] = digits[high>>(60-4*i)&15]
-		buf[16+i] = digits[low>>(60-4*i)&15]
+	const ones = 0x0101010101010101
+	for i, bits := range [...]uint64{high, high >> 4, low, low >> 4} {
+		// Eight digits at once. Adding 6 carries into bit 4 for those that are letters.
+		digits := bits & (15 * ones)
+		letters := (digits + 6*ones) >> 4 & ones
+		binary.LittleEndian.PutUint64(buf[8*i:], digits+'0'*ones+letters*('a'-'0'-10))
 	}
 	return exchange.View(buf[:])
 }

@@ -75,18 +75,19 @@ func (f *Filter) Request(r *filter.Request) *filter.LocalReply {
 	return nil
 }
 
-// addFields is the fast path for a request that has none of the fields.
+// addFields is the fast path for a request that has none of the fields. Codecs need not
+// check the values that the edge has formatted or parsed itself.
 func (f *Filter) addFields(r *filter.Request) {
 	h, authority, scheme := &r.Request.Header, r.Request.Authority, r.Request.Scheme
 	h.Append(exchange.Field{Name: "CDN-Loop", Value: f.Federation, ID: exchange.FieldCDNLoop})
-	h.Append(exchange.Field{Name: "X-Request-ID", Value: r.ID, ID: exchange.FieldXRequestID})
-	h.Append(exchange.Field{Name: "X-Forwarded-For", Value: r.Peer, ID: exchange.FieldXForwardedFor})
+	h.Append(exchange.Field{Name: "X-Request-ID", Value: r.ID, ID: exchange.FieldXRequestID, Valid: true})
+	h.Append(exchange.Field{Name: "X-Forwarded-For", Value: r.Peer, ID: exchange.FieldXForwardedFor, Valid: true})
 	h.Append(exchange.Field{Name: "X-Forwarded-Proto", Value: scheme, ID: exchange.FieldXForwardedProto})
 	if authority != "" {
 		h.Append(exchange.Field{Name: "X-Forwarded-Host", Value: authority, ID: exchange.FieldXForwardedHost})
 	}
-	h.Append(exchange.Field{Name: "X-Forwarded-Port", Value: portOf(authority, scheme), ID: exchange.FieldXForwardedPort})
-	h.Append(exchange.Field{Name: "X-Real-IP", Value: r.Peer, ID: exchange.FieldXRealIP})
+	h.Append(exchange.Field{Name: "X-Forwarded-Port", Value: portOf(authority, scheme), ID: exchange.FieldXForwardedPort, Valid: true})
+	h.Append(exchange.Field{Name: "X-Real-IP", Value: r.Peer, ID: exchange.FieldXRealIP, Valid: true})
 	if f.RFC7239 {
 		f.setForwarded(r, "")
 	}
