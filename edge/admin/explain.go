@@ -99,5 +99,5 @@ func isVisible(text string) bool {
 
 // isFieldValue reports whether text has no control characters except tab (RFC 9110, 5.5).
 func isFieldValue(text string) bool {
-	return len(text) <= maxExplainText && codec.IsFieldValue(text)
+	return len(text) <= maxExplainText && codec.IsFieldValue(codec.TrimSpace(text))
 }
