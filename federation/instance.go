@@ -84,6 +84,11 @@ type Instance struct {
 	Registration Stamp `json:"registration,omitzero"`
 	// Revision is etcd's ModRevision of the write; not part of the value.
 	Revision int64 `json:"revision,omitempty"`
+	StoredForm
+}
+
+// StoredForm is what an instance keeps of the bytes that it was read from.
+type StoredForm struct {
 	// Fingerprint is the instance's part of Snapshot.Digest; not part of the value.
 	Fingerprint Fingerprint `json:"-"`
 	// Unknown holds the fields of the stored value that this version of the
