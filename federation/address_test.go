@@ -118,7 +118,7 @@ func TestAddressPolicyKnowsEverySpelling(t *testing.T) {
 // TestDeniedEndpoints: whatever their source, they have no runtime, without which nothing can
 // be sent to them, for as long as their address is denied.
 func TestDeniedEndpoints(t *testing.T) {
-	var told []string
+	var reported []string
 	f := newFixture()
 	f.Catalog = federation.NewCatalog(federation.CatalogOptions{
 		Self: "edge-1", NewRuntime: func(*federation.Instance) federation.Runtime {
@@ -126,7 +126,7 @@ func TestDeniedEndpoints(t *testing.T) {
 			f.made = append(f.made, r)
 			return r
 		},
-		OnDenied: func(i *federation.Instance, reason string) { told = append(told, i.String()+" "+reason) },
+		OnDenied: func(i *federation.Instance, reason string) { reported = append(reported, i.String()+" "+reason) },
 	})
 	at := func(id, address string, revision int64) *federation.Instance {
 		i := instance("s", id, "az1", revision)
@@ -147,8 +147,8 @@ func TestDeniedEndpoints(t *testing.T) {
 		check("at first", id, true)
 	}
 	check("at first", "well", false)
-	if len(told) != 3 || told[0] != "s/listed link-local address" {
-		t.Errorf("told of %q", told)
+	if len(reported) != 3 || reported[0] != "s/listed link-local address" {
+		t.Errorf("notified of %q", reported)
 	}
 	digest := f.Snapshot().Digest
 
@@ -157,8 +157,8 @@ func TestDeniedEndpoints(t *testing.T) {
 	if j := f.Judgement(f.Snapshot().Endpoint(federation.Key{Service: "s", ID: "well"})); !strings.Contains(j.Reason, "listener of edge a") || j.Status != federation.Unhealthy {
 		t.Errorf("judgement: %+v", j)
 	}
-	if len(told) != 4 || f.made[0].closed != 1 || f.Snapshot().Digest != digest {
-		t.Errorf("told of %q, runtime closed %d times", told, f.made[0].closed)
+	if len(reported) != 4 || f.made[0].closed != 1 || f.Snapshot().Digest != digest {
+		t.Errorf("notified of %q, runtime closed %d times", reported, f.made[0].closed)
 	}
 	f.ObserveHealth(time.Now(), federation.HealthRecord{Subject: federation.Key{Service: "s", ID: "well"}, Observer: "edge-1", Incarnation: 1, Seq: 1, Status: federation.Healthy})
 	check("somebody says that it is healthy", "well", true)

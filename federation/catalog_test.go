@@ -79,9 +79,9 @@ func TestCatalogAnticipatesDraining(t *testing.T) {
 	if e := f.Snapshot().Endpoint(key); e.Draining {
 		t.Errorf("a newer revision: %+v", e.Instance)
 	}
-	stranger := *instance("s", "b", "az1", 3)
-	stranger.Draining = true
-	if f.Anticipate(&stranger); f.Snapshot().Instances != 1 {
+	outsider := *instance("s", "b", "az1", 3)
+	outsider.Draining = true
+	if f.Anticipate(&outsider); f.Snapshot().Instances != 1 {
 		t.Error("an instance that is not registered came up")
 	}
 }

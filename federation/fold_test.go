@@ -137,7 +137,7 @@ func TestEvidenceMergesInAnyOrder(t *testing.T) {
 				t.Fatalf("seed %d: %+v in one order, %+v in another", seed, want, got)
 			}
 			if got.Percent > 100 {
-				t.Fatalf("seed %d: a stranger's percentage of %d was believed", seed, got.Percent)
+				t.Fatalf("seed %d: an outsider's percentage of %d was believed", seed, got.Percent)
 			}
 		}
 	}

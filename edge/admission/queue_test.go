@@ -18,7 +18,7 @@ import (
 type limit struct{ most, inFlight atomic.Int64 }
 
 // enter never counts, not even for a moment, what does not get in: the holder of the last
-// place may leave in that moment, and who waits would be told of a place and find none.
+// slot may leave in that moment, and who waits would be notified of a slot and find none.
 func (l *limit) enter() bool {
 	for {
 		n := l.inFlight.Load()
@@ -37,9 +37,9 @@ type service struct {
 	queue *admission.Queue
 }
 
-func newService(places int64, o admission.Options) *service {
+func newService(slots int64, o admission.Options) *service {
 	s := &service{queue: admission.NewQueue(o)}
-	s.limit.most.Store(places)
+	s.limit.most.Store(slots)
 	return s
 }
 
@@ -98,7 +98,7 @@ func TestFirstComeFirstServed(t *testing.T) {
 			s.leave()
 			synctest.Wait()
 			if len(order) != i+1 {
-				t.Fatalf("%d let in after %d places came free", len(order), i+1)
+				t.Fatalf("%d let in after %d slots came free", len(order), i+1)
 			}
 		}
 		if !slices.IsSorted(order) {
@@ -110,7 +110,7 @@ func TestFirstComeFirstServed(t *testing.T) {
 	})
 }
 
-// TestWhoComesLaterWaits: a place that one who waits was told of is not taken
+// TestWhoComesLaterWaits: a slot that one who waits was notified of is not taken
 // by one who comes in that moment.
 func TestWhoComesLaterWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -121,7 +121,7 @@ func TestWhoComesLaterWaits(t *testing.T) {
 			first = s.enter(none) == nil
 		}()
 		synctest.Wait()
-		s.leave() // the first is told, and has not run yet
+		s.leave() // the first is notified, and has not run yet
 		w, err := s.queue.Join()
 		if err != nil {
 			t.Fatal(err)
@@ -184,7 +184,7 @@ func TestDeadlineEndsTheWait(t *testing.T) {
 	})
 }
 
-// TestWhoGoesPassesItsTurnOn: one that was told of a place and goes away
+// TestWhoGoesPassesItsTurnOn: one that was notified of a slot and goes away
 // without it tells the next.
 func TestWhoGoesPassesItsTurnOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -230,8 +230,8 @@ func TestWhoGoesPassesItsTurnOn(t *testing.T) {
 	})
 }
 
-// TestPlaceThatCameFreeBeforeJoining: nobody told of it, since nobody waited.
-func TestPlaceThatCameFreeBeforeJoining(t *testing.T) {
+// TestSlotThatCameFreeBeforeJoining: nobody reported it, since nobody waited.
+func TestSlotThatCameFreeBeforeJoining(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newService(2, admission.Options{Size: 10, Wait: time.Second})
 		_, _ = s.enter(none), s.enter(none)
@@ -246,13 +246,13 @@ func TestPlaceThatCameFreeBeforeJoining(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if errs[0] != nil || errs[1] != nil {
-			t.Errorf("places are free, and: %v, %v", errs[0], errs[1])
+			t.Errorf("slots are free, and: %v, %v", errs[0], errs[1])
 		}
 	})
 }
 
-// TestPlaceThatComesFreeDuringATry: the try may have looked there before.
-func TestPlaceThatComesFreeDuringATry(t *testing.T) {
+// TestSlotThatComesFreeDuringATry: the try may have looked there before.
+func TestSlotThatComesFreeDuringATry(t *testing.T) {
 	s := newService(1, admission.Options{Size: 10, Wait: admission.MaxWait})
 	_ = s.enter(none)
 	w, _ := s.queue.Join()
@@ -264,7 +264,7 @@ func TestPlaceThatComesFreeDuringATry(t *testing.T) {
 	}
 	s.limit.inFlight.Add(-1)
 	if err := w.AwaitTurn(none); err != nil || !s.limit.enter() {
-		t.Fatal("no turn though a place came free")
+		t.Fatal("no turn though a slot came free")
 	}
 	w.Acquired()
 }
@@ -297,14 +297,14 @@ func TestChangedLimitLetsAllIn(t *testing.T) {
 	})
 }
 
-// TestNoPlaceIsMissed: everybody gets a place in the end, though all come and
-// go at once, some give up, and nobody looks twice without being told.
-func TestNoPlaceIsMissed(t *testing.T) {
+// TestNoSlotIsMissed: everybody gets a slot in the end, though all come and
+// go at once, some give up, and nobody looks twice without being notified.
+func TestNoSlotIsMissed(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	for _, places := range []int64{1, 3} {
+	for _, slots := range []int64{1, 3} {
 		const workers, each = 16, 1500
-		s := newService(places, admission.Options{Size: workers, Wait: admission.MaxWait})
+		s := newService(slots, admission.Options{Size: workers, Wait: admission.MaxWait})
 		var under, interrupted atomic.Int64
 		var done sync.WaitGroup
 		for worker := range uint64(workers) {
@@ -331,8 +331,8 @@ func TestNoPlaceIsMissed(t *testing.T) {
 						t.Errorf("seed %d: %v", seed, err)
 						return
 					}
-					if n := under.Add(1); n > places {
-						t.Errorf("%d in %d places", n, places)
+					if n := under.Add(1); n > slots {
+						t.Errorf("%d in %d slots", n, slots)
 					}
 					for range random.IntN(3) {
 						runtime.Gosched() // others come meanwhile

@@ -107,7 +107,7 @@ func TestClientsFaultsDoNotCount(t *testing.T) {
 		}
 		finish(b, 1, errFailed)
 		time.Sleep(time.Minute + time.Nanosecond)
-		// Half open, a place is given back as often as it takes.
+		// Half open, a slot is given back as often as it takes.
 		if passed := finish(b, 100, errIgnored); passed != 100 || b.State() != breaker.HalfOpen {
 			t.Fatalf("%v after %d of 100 that do not count", b.State(), passed)
 		}
@@ -181,13 +181,13 @@ func TestOldTicketsDoNotCount(t *testing.T) {
 // TestStateChangesAreTold, in order, and the hook may ask the breaker.
 func TestStateChangesAreTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told []string
+		var reported []string
 		var b *breaker.Breaker
 		b = breaker.New(profile(t, "low-frequency"), func(from, to breaker.State) {
 			if got := b.State(); got != to {
-				t.Errorf("told of %v while %v", to, got)
+				t.Errorf("notified of %v while %v", to, got)
 			}
-			told = append(told, from.String()+" to "+to.String())
+			reported = append(reported, from.String()+" to "+to.String())
 		})
 		finish(b, 5, errFailed)
 		time.Sleep(2*time.Minute + time.Nanosecond)
@@ -199,13 +199,13 @@ func TestStateChangesAreTold(t *testing.T) {
 		want := []string{
 			"closed to open", "open to half-open", "half-open to open", "open to half-open", "half-open to closed",
 		}
-		if !slices.Equal(told, want) {
-			t.Errorf("told %q, want %q", told, want)
+		if !slices.Equal(reported, want) {
+			t.Errorf("reported %q, want %q", reported, want)
 		}
 	})
 }
 
-// TestManyAtOnce: half open no more than five are under way, whoever asks, and
+// TestManyAtOnce: half open no more than five are in flight, whoever asks, and
 // a breaker of an endpoint that works again closes.
 func TestManyAtOnce(t *testing.T) {
 	o := breaker.Options{FailureRatio: 0.5, MinRequests: 10, OpenFor: breaker.MinDuration}

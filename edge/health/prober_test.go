@@ -104,7 +104,7 @@ func TestProbeAsksAsDeclared(t *testing.T) {
 			kept = connections.Load() == before
 		}
 		if !kept {
-			t.Errorf("%s: probes go on making connections, want one kept", want)
+			t.Errorf("%s: probes keep making connections, want one kept", want)
 		}
 		if got := asked.Load(); got != want {
 			t.Errorf("asked %q, want %q", got, want)

@@ -113,7 +113,7 @@ func TestGatewayEjectionOutlastsItsTimeWhileProbesFail(t *testing.T) {
 	})
 }
 
-// outcomes reports so many of each, never two failures in a row.
+// outcomes reports so many of each, never two consecutive failures.
 func outcomes(tr *Tracker, successes, failures int) {
 	now := time.Now().UnixNano()
 	for range successes - failures {

@@ -101,7 +101,7 @@ func TestForgetDropsWhatNoConfigurationNames(t *testing.T) {
 	kept := m.For("users", "baseline")
 	m.Forget(func(route, subset string) bool { return route == "users" && subset != "v2-beta" })
 	if m.For("users", "baseline") != kept {
-		t.Error("a series that is still named was made anew")
+		t.Error("a series that is still named was made again")
 	}
 	want := `grayfed_requests_total{code="2xx",route="users",rung="none",subset="baseline"} 1`
 	got := slices.DeleteFunc(gather(t, reg), func(line string) bool { return !strings.HasPrefix(line, "grayfed_requests_total") })

@@ -16,9 +16,9 @@ func TestLargest(t *testing.T) {
 		"the same address":           {"10.0.0.1 10.0.0.1 10.0.0.2", "10.0.0.1", "10.0.0.1", false},
 		"one each":                   {"10.0.0.1 10.0.0.2", "10.0.0.3", "10.0.0.1 10.0.0.2", false},
 		"many addresses":             {"2001:db8::1 2001:db8::2 2001:db8::3 10.0.0.1 10.0.0.1", "10.0.0.2", "2001:db8::1 2001:db8::2 2001:db8::3", true},
-		"another address beside it":  {"2001:db8::1 2001:db8::1 2001:db8::2 10.0.0.1", "2001:db8::3", "2001:db8::1", true},
-		"beside addresses with one":  {"2001:db8::1 2001:db8::2 10.0.0.1", "2001:db8::3", "2001:db8::1 2001:db8::2", false},
-		"another network beside it":  {"2001:db8::1 2001:db8::1 2001:db8::2", "2001:db8:0:1::1", "2001:db8::1", true},
+		"another address next to it": {"2001:db8::1 2001:db8::1 2001:db8::2 10.0.0.1", "2001:db8::3", "2001:db8::1", true},
+		"next to addresses with one": {"2001:db8::1 2001:db8::2 10.0.0.1", "2001:db8::3", "2001:db8::1 2001:db8::2", false},
+		"another network next to it": {"2001:db8::1 2001:db8::1 2001:db8::2", "2001:db8:0:1::1", "2001:db8::1", true},
 		"a host of a smaller client": {"10.0.0.1 10.0.0.1 10.0.0.1 10.0.0.2", "10.0.0.2", "10.0.0.1", true},
 	} {
 		counts := New()

@@ -85,7 +85,7 @@ func (c *cutTransport) DialTimeout(addr string, timeout time.Duration) (net.Conn
 	return c.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// node is one running edge and what its callbacks were told.
+// node is one running edge and what its callbacks received.
 type node struct {
 	gossip *Gossip
 	stop   context.CancelFunc
@@ -108,7 +108,7 @@ func (n *node) record(observer string, key federation.Key) federation.HealthReco
 
 var incarnations atomic.Uint64
 
-// trusting is for an edge that must hold nobody for dead, however slow they are.
+// trusting is for an edge that must consider nobody dead, however slow they are.
 func trusting(o *Options) {
 	o.Timing.ProbeInterval, o.Timing.ProbeTimeout = time.Minute, 30*time.Second
 }

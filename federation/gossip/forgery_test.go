@@ -235,17 +235,17 @@ func say(conn net.Conn, stream []byte) {
 // taken.
 func TestForgedGoodbyeIsOverruled(t *testing.T) {
 	g := offline(t)
-	told := federation.EdgeAlive
-	g.opts.OnEdge = func(e federation.Edge) { told = e.Status }
+	reported := federation.EdgeAlive
+	g.opts.OnEdge = func(e federation.Edge) { reported = e.Status }
 	now := time.Now()
 	take := func(o origin, seq uint64, leaving bool) federation.EdgeStatus {
 		b := statusMessage{origin: o, seq: seq, leaving: leaving}
 		g.handleMessage(encode(newMessage(kindStatus, g.name), &b), now)
 		g.runEffects()
-		if status := g.peers["e1"].edge.Status; told != status {
-			t.Errorf("it is %s, but others are told %s", status, told)
+		if status := g.peers["e1"].edge.Status; reported != status {
+			t.Errorf("it is %s, but OnEdge got %s", status, reported)
 		}
-		return told
+		return reported
 	}
 	if s := take(testOrigin, math.MaxUint64, true); s != federation.EdgeAlive || g.Stats().Implausible.Load() != 1 {
 		t.Errorf("a goodbye with the highest number is taken: %s", s)

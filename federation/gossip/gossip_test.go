@@ -44,7 +44,7 @@ func TestDeviationsReachAllAndAreWithdrawn(t *testing.T) {
 }
 
 // A record that nobody withdraws holds for much longer than its time to live,
-// and whoever keeps it is told so again and again.
+// and whoever keeps it is notified again and again.
 func TestDeviationsAreRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, err := New(Options{Self: federation.Edge{ID: testOrigin.edge, Incarnation: testOrigin.incarnation}, Bind: "127.0.0.1:0"})
@@ -52,8 +52,8 @@ func TestDeviationsAreRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 		to := offline(t)
-		var told []federation.HealthRecord
-		to.opts.OnHealth = func(records []federation.HealthRecord) { told = append(told, records...) }
+		var reported []federation.HealthRecord
+		to.opts.OnHealth = func(records []federation.HealthRecord) { reported = append(reported, records...) }
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
 		go from.work(ctx)
@@ -66,11 +66,11 @@ func TestDeviationsAreRepeated(t *testing.T) {
 				(&delegate{gossip: to}).NotifyMsg(message)
 			}
 			synctest.Wait()
-			if len(told) == 0 || told[len(told)-1].Status != federation.Unhealthy {
-				t.Fatalf("lost after %s: told %+v", time.Since(began), told)
+			if len(reported) == 0 || reported[len(reported)-1].Status != federation.Unhealthy {
+				t.Fatalf("lost after %s: reported %+v", time.Since(began), reported)
 			}
 		}
-		if held := told[len(told)-1].Received.Sub(told[0].Received); held <= 2*ttl {
+		if held := reported[len(reported)-1].Received.Sub(reported[0].Received); held <= 2*ttl {
 			t.Errorf("repeated for %s only", held)
 		}
 		if s := to.Stats(); s.Syncs.Load() != 0 {
@@ -242,20 +242,20 @@ func TestLoadIsToldAndEndsWithItsEdge(t *testing.T) {
 	}
 }
 
-// An edge says itself that it leaves, before membership tells of its end.
+// An edge says itself that it leaves, before membership reports its end.
 func TestLeavingIsNotDying(t *testing.T) {
 	var leaving atomic.Bool
-	told := make(chan struct{})
+	reported := make(chan struct{})
 	nodes := startCluster(t, 3, nil, func(o *Options) {
 		if o.Self.ID == "e2" {
 			trusting(o)
 			o.Timing.LeaveTimeout = 30 * time.Second // it must not give up before it is let
 			o.wrap = func(inner memberlist.NodeAwareTransport) memberlist.NodeAwareTransport {
-				return &lateTransport{NodeAwareTransport: inner, late: &leaving, let: told}
+				return &lateTransport{NodeAwareTransport: inner, late: &leaving, let: reported}
 			}
 		}
 	})
-	tell := sync.OnceFunc(func() { close(told) })
+	tell := sync.OnceFunc(func() { close(reported) })
 	defer tell()
 	leaving.Store(true)
 	nodes[2].stop()
@@ -269,7 +269,7 @@ func TestLeavingIsNotDying(t *testing.T) {
 		n.mu.Lock()
 		for _, e := range n.edges {
 			if e.ID == "e2" && e.Status == federation.EdgeDead {
-				t.Error("an edge that left was told dead")
+				t.Error("an edge that left was reported as dead")
 			}
 		}
 		n.mu.Unlock()
@@ -311,9 +311,9 @@ func TestTwoEdgesWithOneID(t *testing.T) {
 func TestWrongKeyIsRefused(t *testing.T) {
 	n0 := startNode(t, "e0", nil)
 	for name, keys := range map[string][][]byte{"wrong": {[]byte("ffffffffffffffff")}, "none": nil} {
-		stranger := startNode(t, name, func(o *Options) { o.Keys, o.Peers = keys, []string{n0.gossip.Address()} })
-		eventually(t, "tried more than once", func() bool { return stranger.gossip.Stats().Rejoins.Load() > 1 })
-		if n0.gossip.Alive(name) || stranger.gossip.Alive("e0") {
+		outsider := startNode(t, name, func(o *Options) { o.Keys, o.Peers = keys, []string{n0.gossip.Address()} })
+		eventually(t, "tried more than once", func() bool { return outsider.gossip.Stats().Rejoins.Load() > 1 })
+		if n0.gossip.Alive(name) || outsider.gossip.Alive("e0") {
 			t.Errorf("key %s: met", name)
 		}
 	}
@@ -365,7 +365,7 @@ func TestAnotherFederationIsRefused(t *testing.T) {
 }
 
 // An edge of another region is joined, and then probes wait until its answers can be
-// there. Nobody is taken for dead meanwhile, and who dies then is. When the way was only slow
+// there. Nobody is considered dead meanwhile, and who dies then is. When the way was only slow
 // for a while, probes wait as before.
 func TestProbesWaitForFarEdges(t *testing.T) {
 	net := newNetwork()
@@ -381,7 +381,7 @@ func TestProbesWaitForFarEdges(t *testing.T) {
 	far.mu.Lock()
 	for _, e := range far.edges {
 		if e.Status != federation.EdgeAlive {
-			t.Errorf("told of %s: %s", e.ID, e.Status)
+			t.Errorf("notified of %s: %s", e.ID, e.Status)
 		}
 	}
 	far.mu.Unlock()
@@ -475,7 +475,7 @@ func TestOneWayEdgesAreHeard(t *testing.T) {
 	// Regular status messages, which memberlist sends the dead for a while, are seldom.
 	nodes := startCluster(t, 2, net, func(o *Options) { o.Timing.RefreshInterval = time.Hour })
 	net.cutOneWay(nodes[1].gossip.Address(), nodes[0].gossip.Address())
-	eventually(t, "both hold each other for dead", func() bool {
+	eventually(t, "both consider each other dead", func() bool {
 		return nodes[0].edge("e1").Status == federation.EdgeDead && nodes[1].edge("e0").Status == federation.EdgeDead
 	})
 	cut := time.Now()

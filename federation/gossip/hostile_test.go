@@ -15,8 +15,8 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Strangers who do not have the key write whatever they like to both sockets.
-func TestStrangersChangeNothing(t *testing.T) {
+// Outsiders who do not have the key write whatever they like to both sockets.
+func TestOutsidersChangeNothing(t *testing.T) {
 	for name, keys := range map[string][][]byte{"encrypted": {testKey}, "loopback without key": nil} {
 		t.Run(name, func(t *testing.T) {
 			nodes := startCluster(t, 2, nil, func(o *Options) { o.Keys = keys })
@@ -85,7 +85,7 @@ func TestBadMessagesOfAMember(t *testing.T) {
 		}
 	}
 	forged := delta{origin: origin{edge: "e2", incarnation: 1 << 40}, record: testRecord("u9", 1<<60, federation.Unhealthy)}
-	stranger := delta{origin: origin{edge: "nobody", incarnation: 1}, record: testRecord("u9", 1, federation.Unhealthy)}
+	outsider := delta{origin: origin{edge: "nobody", incarnation: 1}, record: testRecord("u9", 1, federation.Unhealthy)}
 	self := delta{origin: nodes[0].gossip.own.origin, record: testRecord("u9", 1<<60, federation.Unhealthy)}
 	name := nodes[0].gossip.name
 	send([]byte{schema, byte(kindStatus), 1})
@@ -94,7 +94,7 @@ func TestBadMessagesOfAMember(t *testing.T) {
 	send(newMessage(kindStatus, name+1))
 	send(newMessage(200, name))
 	send(encode(newMessage(kindDelta, name), &forged))
-	send(encode(newMessage(kindDelta, name), &stranger))
+	send(encode(newMessage(kindDelta, name), &outsider))
 	send(encode(newMessage(kindDelta, name), &self))
 	eventually(t, "all counted", func() bool {
 		s := nodes[0].gossip.Stats()
@@ -125,7 +125,7 @@ func TestUnknownFieldsPassThrough(t *testing.T) {
 			}
 		}
 	}
-	g := nodes[2].gossip // was told by e0 only
+	g := nodes[2].gossip // was notified by e0 only
 	eventually(t, "passed on whole", func() bool {
 		g.mu.Lock()
 		defer g.mu.Unlock()

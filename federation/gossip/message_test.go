@@ -258,7 +258,7 @@ func FuzzMessage(f *testing.F) {
 			t.Errorf("dropped, and changed %+v to %+v", held, after)
 		}
 		if !reflect.DeepEqual(g.effects, effects{}) {
-			t.Errorf("dropped, and told %+v", g.effects)
+			t.Errorf("dropped, and reported %+v", g.effects)
 		}
 	})
 }

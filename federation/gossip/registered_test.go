@@ -21,7 +21,7 @@ func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	eventually(t, "e1 speaks, and nobody listens", func() bool { return n1.gossip.Alive("e0") && n0.gossip.Stats().Unknown.Load() > unknown+2 })
 	n0.mu.Lock()
 	if len(n0.edges)+len(n0.health)+len(n0.loads) != 0 || n0.gossip.Alive("e1") || len(n0.gossip.Edges()) != 1 {
-		t.Errorf("a stranger counts: edges %+v, health %+v, loads %+v", n0.edges, n0.health, n0.loads)
+		t.Errorf("an outsider counts: edges %+v, health %+v, loads %+v", n0.edges, n0.health, n0.loads)
 	}
 	n0.mu.Unlock()
 
@@ -48,8 +48,8 @@ func TestOnlyRegisteredEdgesCount(t *testing.T) {
 	eventually(t, "it has registered", func() bool { return n0.gossip.Alive("e1") })
 }
 
-// Members that somebody made up take no place of an edge that the registry knows.
-func TestStrangersTakeNoPlace(t *testing.T) {
+// Members that somebody made up take no slot of an edge that the registry knows.
+func TestUnregisteredEdgesAreLimited(t *testing.T) {
 	for _, c := range []struct {
 		only  bool
 		limit int
@@ -76,7 +76,7 @@ func TestStrangersTakeNoPlace(t *testing.T) {
 			}
 		}
 		if admitted != c.limit {
-			t.Errorf("with only %v: %d strangers are admitted, want %d", c.only, admitted, c.limit)
+			t.Errorf("with only %v: %d outsiders are admitted, want %d", c.only, admitted, c.limit)
 		}
 		for _, id := range []string{"e0", "e1", "fake0"} {
 			if err := join(id); err != nil {
@@ -85,7 +85,7 @@ func TestStrangersTakeNoPlace(t *testing.T) {
 		}
 		d.NotifyLeave(&memberlist.Node{Name: "fake0"})
 		if err := join("another"); err != nil {
-			t.Errorf("with only %v: a place that became free is not given: %v", c.only, err)
+			t.Errorf("with only %v: a slot that became free is not given: %v", c.only, err)
 		}
 	}
 }
