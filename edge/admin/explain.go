@@ -46,7 +46,7 @@ func validateExplain(r *api.ExplainRequest) federation.FieldErrors {
 	bad := func(field, found, allowed string) {
 		wrong = append(wrong, federation.FieldError{Field: field, Found: found, Allowed: allowed})
 	}
-	if !isToken(r.Method) {
+	if !codec.IsToken(r.Method) {
 		bad("method", federation.Quote(r.Method), "a method such as GET")
 	}
 	if !isVisible(r.Path) || r.Path != "*" && !strings.HasPrefix(r.Path, "/") || strings.ContainsAny(r.Path, "?#") {
@@ -73,7 +73,7 @@ func validateExplain(r *api.ExplainRequest) federation.FieldErrors {
 	for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 		value, lower := r.Headers[name], strings.ToLower(name)
 		switch {
-		case !isToken(name):
+		case !codec.IsToken(name):
 			bad("headers", "name "+federation.Quote(name), "a valid header name")
 		case seen[lower]:
 			bad("headers."+shorten(lower), "the name again", "each name once, in any letter case")
@@ -85,11 +85,6 @@ func validateExplain(r *api.ExplainRequest) federation.FieldErrors {
 		seen[lower] = true
 	}
 	return wrong
-}
-
-// isToken reports whether text is a token (RFC 9110, 5.6.2) of a reasonable length.
-func isToken(text string) bool {
-	return len(text) <= federation.MaxNameLength && codec.IsToken(text)
 }
 
 // isVisible reports whether text is printable ASCII without spaces, and neither empty nor too long.

@@ -13,7 +13,7 @@ type Field struct {
 	Value string
 	// ID is the result of [LookupField] for Name.
 	ID FieldID
-	// Valid means that a codec has validated the name and the value, so they are written
+	// Valid means that the name and the value are known to be valid, so they are written
 	// without another check. Code that changes a field in place must clear it.
 	Valid bool
 }

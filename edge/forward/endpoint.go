@@ -133,7 +133,7 @@ func (f *Forwarder) closeRemoved(snap *federation.Snapshot) {
 	f.upstreamsMu.Unlock()
 	for _, e := range removed {
 		if err := e.closeTransport(); err != nil {
-			f.opts.Log.Warn("closing a transport failed", "endpoint", e.tracker.Instance().Key.String(), "error", err)
+			f.opts.Log.Warn("closing a transport failed", "endpoint", e.tracker.Instance().String(), "error", err)
 		}
 	}
 }

@@ -187,8 +187,9 @@ func (r *Request) expiredSetting(f *exchange.Error) string {
 		return setting("timeouts.response_header", shortest)
 	case route.PerTry:
 		return setting("timeouts.per_try", shortest)
+	default:
+		return setting("timeouts.request", shortest)
 	}
-	return setting("timeouts.request", shortest)
 }
 
 func setting(name string, value time.Duration) string { return name + " of " + value.String() }
