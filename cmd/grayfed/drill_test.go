@@ -120,7 +120,7 @@ func TestDrillDryRun(t *testing.T) {
 	if _, err := os.Stat(out); err == nil {
 		t.Error("it makes the folder for reports")
 	}
-	for _, words := range []string{"target  dev: az1, az2, az3", "inject kill az1/edge", "50 requests/s for 14s, 700 in all",
+	for _, words := range []string{"target  dev: az1, az2, az3", "inject kill az1/edge", "50 requests/s for 14s, 700 in total",
 		"must    steady state again: within 3m0s", "not judged: recovery by DNS: the target has no DNS"} {
 		if got.code != 0 || !strings.Contains(got.stdout, words) {
 			t.Errorf("exit code %d, %q is not in\n%s%s", got.code, words, got.stdout, got.stderr)
