@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // Errors of [Queue.Join] and [Waiter.AwaitTurn].
@@ -261,11 +263,7 @@ func (w *Waiter) Interrupt() {
 
 // signal wakes the waiter, which may be nil.
 func (w *Waiter) signal() {
-	if w == nil {
-		return
-	}
-	select {
-	case w.wake <- struct{}{}:
-	default: // already signalled
+	if w != nil {
+		wait.Wake(w.wake)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 var errProbePanicked = errors.New("the probe panicked")
@@ -161,8 +162,5 @@ func (m *Monitor) enqueue(t *Tracker) {
 	m.mu.Lock()
 	m.waiting = append(m.waiting, t)
 	m.mu.Unlock()
-	select {
-	case m.wake <- struct{}{}:
-	default: // already signalled
-	}
+	wait.Wake(m.wake)
 }

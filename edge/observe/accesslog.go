@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const (
@@ -109,16 +111,9 @@ func (l *AccessLog) Log(r *Record) {
 	l.mu.Unlock()
 	switch n {
 	case 1:
-		signal(l.first)
+		wait.Wake(l.first)
 	case wakeAt:
-		signal(l.many)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Wake(l.many)
 	}
 }
 
@@ -128,13 +123,7 @@ func signal(c chan struct{}) {
 func (l *AccessLog) Run(ctx context.Context) error {
 	timer := time.NewTimer(batchDelay)
 	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			l.writeBatch()
-			return nil
-		case <-l.first:
-		}
+	for wait.For(ctx, l.first) {
 		timer.Reset(batchDelay)
 		select {
 		case <-ctx.Done():
@@ -143,6 +132,8 @@ func (l *AccessLog) Run(ctx context.Context) error {
 		}
 		l.writeBatch()
 	}
+	l.writeBatch()
+	return nil
 }
 
 // writeBatch writes the queued lines.

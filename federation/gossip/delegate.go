@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // delegate has memberlist's callbacks. memberlist calls them from many goroutines and with its
@@ -140,7 +141,7 @@ func (d *delegate) NotifyJoin(node *memberlist.Node) {
 	}
 	addr := addrOf(node)
 	g.membership.update(d, node.Name, func(c *memberChange) { c.alive, c.edge, c.addr = true, edge, addr })
-	signal(g.wake)
+	wait.Wake(g.wake)
 }
 
 // NotifyLeave is called when a node died or left.
@@ -150,8 +151,8 @@ func (d *delegate) NotifyLeave(node *memberlist.Node) {
 		return
 	}
 	g.membership.update(d, node.Name, func(c *memberChange) { c.died, c.alive = true, false })
-	signal(g.wake)
-	signal(g.rejoinNow)
+	wait.Wake(g.wake)
+	wait.Wake(g.rejoinNow)
 }
 
 // NotifyConflict is called when an id is seen at a second address.
@@ -164,7 +165,7 @@ func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 		// The other node may be this edge's dead predecessor at another address. Joining again
 		// resolves the conflict once the peers know of its death.
 		g.conflictUntil.Store(time.Now().Add(conflictRetryTime).UnixNano())
-		signal(g.rejoinNow)
+		wait.Wake(g.rejoinNow)
 	}
 }
 

@@ -199,13 +199,6 @@ func (g *Gossip) LastSeen(id string) time.Time {
 // queue calls it with its own lock held.
 func (g *Gossip) members() int { return 1 + int(g.aliveOthers.Load()) }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default: // already signalled
-	}
-}
-
 // parsed parses an address that Options.validate has checked.
 func parsed(address string) netip.AddrPort {
 	ap, _ := netip.ParseAddrPort(address)

@@ -1,6 +1,10 @@
 package gossip
 
-import "maps"
+import (
+	"maps"
+
+	"github.com/grayfed/grayfed/federation/wait"
+)
 
 // Limits on members that the registry does not know. While the registry is unavailable, every
 // edge that starts is such a member. While it is available, an edge may still join just before
@@ -27,8 +31,8 @@ func (g *Gossip) SetJoinAddresses(addresses map[string]string, exclusive bool) {
 		return
 	}
 	g.registered.Store(&registeredEdges{addresses: addresses, exclusive: exclusive})
-	signal(g.wake)
-	signal(g.rejoinNow)
+	wait.Wake(g.wake)
+	wait.Wake(g.rejoinNow)
 }
 
 // accepts reports whether an edge may be a peer. An edge that was rejected while the registry

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const (
@@ -38,10 +39,8 @@ func (g *Gossip) rejoin(ctx context.Context) {
 		case <-time.After(pause):
 		case <-g.rejoinNow:
 			// Wait all the same, so that a flapping peer cannot make this loop spin.
-			select {
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, t.RejoinMin) {
 				return
-			case <-time.After(t.RejoinMin):
 			}
 		}
 		g.joinAbsent(ctx)
