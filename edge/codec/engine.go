@@ -59,7 +59,7 @@ type Sweepable interface {
 // SweepEntry is the position of a [Sweepable] in the engine's list.
 type SweepEntry struct{ index int }
 
-func (s *SweepEntry) entry() *SweepEntry { return s }
+func (s *SweepEntry) entry() *SweepEntry { return s } //nolint:unused // the codecs embed SweepEntry
 
 // NewEngine returns an engine. No timeout fires until Run is called.
 func NewEngine() *Engine {

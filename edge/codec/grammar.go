@@ -53,7 +53,7 @@ var classes = func() (table [256]uint8) {
 func Is(c byte, class uint8) bool { return classes[c]&class != 0 }
 
 // Skip returns the index of the first byte from i on that is not in a class, or len(s).
-func Skip(s string, i int, class uint8) int {
+func Skip[T string | []byte](s T, i int, class uint8) int {
 	for i < len(s) && Is(s[i], class) {
 		i++
 	}

@@ -38,7 +38,7 @@ const needMore = 0
 func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (int, codec.Reason) {
 	for count := 1; ; count++ {
 		start := i
-		i = codec.Skip(view(b), i, codec.ClassToken)
+		i = codec.Skip(b, i, codec.ClassToken)
 		if i == len(b) {
 			return needMore, codec.ReasonNone
 		}

@@ -18,7 +18,7 @@ type headLimits struct {
 // and h with the framing. It returns the head's length or needMore. req.Header and h must
 // be empty.
 func parseRequest(b []byte, req *exchange.Request, h *head, limits headLimits) (int, codec.Reason) {
-	i := codec.Skip(view(b), 0, codec.ClassToken)
+	i := codec.Skip(b, 0, codec.ClassToken)
 	if i == len(b) {
 		return needMore, codec.ReasonNone
 	}

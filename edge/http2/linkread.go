@@ -180,7 +180,7 @@ func (l *link) dataFrame(h frameHeader, p []byte) *connError {
 		return discard(http2.ErrCodeStreamClosed, codec.ReasonStreamClosed)
 	case st.err != nil:
 		l.returnConnWindow(size)
-		return nil
+		return nil //nolint:nilerr // the stream has failed, not the connection
 	case !st.gotHeaders:
 		return discard(http2.ErrCodeProtocol, codec.ReasonFrame)
 	}
