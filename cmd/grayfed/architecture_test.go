@@ -81,7 +81,7 @@ var mayImport = map[string][]string{
 	"edge/addressguard":   {"edge/config", "federation", "federation/members", "federation/wait"},
 	"edge/logging":        {"federation/guard"},
 	"edge/reload":         {"edge/api", "edge/config", "federation", "federation/wait"},
-	"failover/controller": {"edge/api", "failover", "failover/*", "federation", "federation/gossip", "federation/members", "federation/wait"},
+	"failover/controller": {"edge/api", "edge/route", "failover", "failover/*", "federation", "federation/gossip", "federation/members", "federation/wait"},
 	"federation/members":  {"federation"},
 	// Real agents for the tests of others.
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},

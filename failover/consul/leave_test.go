@@ -71,7 +71,7 @@ func TestLeavingIsSaidAgain(t *testing.T) {
 				}
 			})(p)
 			p.unanswered = c.unanswered
-			p.leave(t.Context())
+			_ = p.leave(t.Context())
 			if said < c.least || !c.unanswered && said != c.least {
 				t.Errorf("%s: said %d times, want %d", name, said, c.least)
 			}
