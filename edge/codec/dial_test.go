@@ -59,7 +59,7 @@ func TestDialFailures(t *testing.T) {
 
 // TestDialIsCancelled: connecting ends with the exchange, for its cause.
 func TestDialIsCancelled(t *testing.T) {
-	for cause, fault := range map[error]exchange.Fault{exchange.ErrClientGone: exchange.FaultClient, exchange.ErrZoneLost: exchange.FaultGateway} {
+	for cause, fault := range map[error]exchange.Fault{exchange.ErrClientGone: exchange.FaultClient, exchange.ErrZoneDead: exchange.FaultGateway} {
 		var x exchange.Exchange
 		d := TransportOptions{ConnectTimeout: time.Hour, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			x.Cancel(cause)

@@ -101,8 +101,8 @@ var (
 	ErrClientGone = errors.New("client went away")
 	// ErrUnreachable: the endpoint stopped accepting connections while the request waited for its response.
 	ErrUnreachable = errors.New("endpoint unreachable")
-	// ErrZoneLost: the endpoint's zone was declared dead during the request.
-	ErrZoneLost = errors.New("zone lost")
+	// ErrZoneDead: the endpoint's zone was declared dead during the request.
+	ErrZoneDead = errors.New("zone dead")
 	// ErrDrained: the exchange outlasted the endpoint's drain timeout.
 	ErrDrained = errors.New("endpoint drained")
 	// ErrPoolExhausted: the endpoint's connection limit is reached.

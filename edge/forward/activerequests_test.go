@@ -76,7 +76,7 @@ func TestMovingRacesWithAnswers(t *testing.T) {
 			default:
 			}
 			for _, lost := range []*zone{f.zone("az1"), f.zone("az2")} {
-				f.active.reroute(exchange.ErrZoneLost, func(e *endpoint) bool { return e.zone.Load() == lost }, func(*Request) bool { return true })
+				f.active.reroute(exchange.ErrZoneDead, func(e *endpoint) bool { return e.zone.Load() == lost }, func(*Request) bool { return true })
 			}
 			// What is claimed and given back goes on as if nothing had been.
 			f.active.reroute(exchange.ErrUnreachable, func(*endpoint) bool { return true }, func(*Request) bool { return false })
@@ -143,7 +143,7 @@ func TestAnswerWaitsForAClaim(t *testing.T) {
 	if c.awaitedEndpoint.Load() != &c.f.active.claimed {
 		t.Error("the request went on while it was claimed")
 	}
-	x.Cancel(exchange.ErrZoneLost)
+	x.Cancel(exchange.ErrZoneDead)
 	c.awaitedEndpoint.Store(nil)
 	upstream.answers <- struct{}{} // of the second attempt
 	<-served
@@ -180,7 +180,7 @@ func TestMovedTooLate(t *testing.T) {
 	c, _, served := claimed(t, upstream)
 	x := c.x
 	x.Cancel(exchange.ErrClientGone)
-	x.Cancel(exchange.ErrZoneLost)
+	x.Cancel(exchange.ErrZoneDead)
 	upstream.answers <- struct{}{} // for an attempt that must not be made
 	c.awaitedEndpoint.Store(nil)
 	if <-served != ClientGone || c.Retries != 0 {
@@ -198,7 +198,7 @@ func TestMovedAfterUpload(t *testing.T) {
 	body.Set([]byte("hello"))
 	x.Request.Body = body
 	_, _ = body.Next()
-	x.Cancel(exchange.ErrZoneLost)
+	x.Cancel(exchange.ErrZoneDead)
 	upstream.answers <- struct{}{} // for an attempt that must not be made
 	c.awaitedEndpoint.Store(nil)
 	if <-served != Interrupted || c.Retries != 0 {
@@ -238,7 +238,7 @@ func TestMovedTunnelCloses(t *testing.T) {
 		if e == nil || !c.awaitedEndpoint.CompareAndSwap(e, &f.active.claimed) {
 			t.Error("the request does not wait")
 		}
-		x.Cancel(exchange.ErrZoneLost)
+		x.Cancel(exchange.ErrZoneDead)
 		c.awaitedEndpoint.Store(nil)
 	}
 	serve(c)

@@ -10,7 +10,7 @@ import (
 
 var (
 	errTransportClosed = &exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultGateway, Err: exchange.ErrClosed}
-	errRerouted        = &exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultGateway, Err: exchange.ErrZoneLost}
+	errRerouted        = &exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultGateway, Err: exchange.ErrZoneDead}
 	errUnreachable     = &exchange.Error{Phase: exchange.PhaseAwait, Fault: exchange.FaultUpstream, Wrote: true, Err: exchange.ErrUnreachable}
 )
 

@@ -30,7 +30,7 @@ func (r *Request) rerouted() *exchange.Error {
 	switch cause := r.x.Cause(); {
 	case errors.Is(cause, exchange.ErrUnreachable):
 		failure = errUnreachable
-	case cause != nil && !errors.Is(cause, exchange.ErrZoneLost):
+	case cause != nil && !errors.Is(cause, exchange.ErrZoneDead):
 		return r.noteFailure(exchange.Cancelled(cause, exchange.PhaseAwait, true))
 	}
 	r.dropAttempt()
@@ -59,7 +59,7 @@ func (r *Request) reserveRetry() bool {
 // and returns their number. A request stays at its peer if it has nowhere else to go,
 // because a busy edge may look dead for a moment.
 func (f *Forwarder) rerouteDead(affected func(*endpoint) bool) int {
-	n := f.active.reroute(exchange.ErrZoneLost, affected, func(r *Request) bool {
+	n := f.active.reroute(exchange.ErrZoneDead, affected, func(r *Request) bool {
 		return r.at.permit.peer == nil || r.hasAlternative(r.at.group)
 	})
 	f.metrics.rerouted.Add(float64(n))

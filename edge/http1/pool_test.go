@@ -186,11 +186,11 @@ func TestConnectionOfACancelledRequest(t *testing.T) {
 	x.Request = cancelled.Request
 	transport := newTestTransport(t, newTestEngine(t), origin.address, func(o *codec.TransportOptions) {
 		o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			defer cancelled.Cancel(exchange.ErrZoneLost)
+			defer cancelled.Cancel(exchange.ErrZoneDead)
 			return new(net.Dialer).DialContext(ctx, network, address)
 		}
 	})
-	if err := transport.RoundTrip(&cancelled); !errors.Is(err, exchange.ErrZoneLost) {
+	if err := transport.RoundTrip(&cancelled); !errors.Is(err, exchange.ErrZoneDead) {
 		t.Errorf("cancelled: %v", err)
 	}
 	close(end)

@@ -99,7 +99,7 @@ func TestConnectFailures(t *testing.T) {
 	}{
 		"refused":           {nil, nil, exchange.FaultUpstream, false},
 		"no answer":         {hang, nil, exchange.FaultUpstream, true},
-		"cancelled":         {hang, exchange.ErrZoneLost, exchange.FaultGateway, false},
+		"cancelled":         {hang, exchange.ErrZoneDead, exchange.FaultGateway, false},
 		"client gone":       {hang, exchange.ErrClientGone, exchange.FaultClient, false},
 		"no descriptors":    {short(syscall.EMFILE), nil, exchange.FaultGateway, false},
 		"no local port":     {short(syscall.EADDRNOTAVAIL), nil, exchange.FaultGateway, false},
@@ -296,16 +296,16 @@ func TestCancel(t *testing.T) {
 		x := new(exchange.Exchange)
 		x.Request = exchange.Request{Method: "GET", Path: "/"}
 		if early {
-			x.Cancel(exchange.ErrZoneLost)
+			x.Cancel(exchange.ErrZoneDead)
 		} else {
 			before := origin.bytes.Load()
 			go func() {
 				happens(func() bool { return origin.bytes.Load() > before })
-				x.Cancel(exchange.ErrZoneLost)
+				x.Cancel(exchange.ErrZoneDead)
 			}()
 		}
 		e := exchange.AsError(transport.RoundTrip(x))
-		if e == nil || e.Fault != exchange.FaultGateway || !errors.Is(e, exchange.ErrZoneLost) || e.Wrote == early {
+		if e == nil || e.Fault != exchange.FaultGateway || !errors.Is(e, exchange.ErrZoneDead) || e.Wrote == early {
 			t.Errorf("%+v", e)
 		}
 		if early && e.Phase != exchange.PhaseConnect || !early && e.Phase != exchange.PhaseAwait {

@@ -404,7 +404,7 @@ func TestCancellation(t *testing.T) {
 		}
 		end(x)
 		x = request("GET", nil, 0)
-		x.Cancel(exchange.ErrZoneLost)
+		x.Cancel(exchange.ErrZoneDead)
 		if failure := exchange.AsError(transport.RoundTrip(x)); failure == nil || failure.Fault != exchange.FaultGateway || failure.Wrote {
 			t.Errorf("cancelled before: %v", failure)
 		}
