@@ -247,10 +247,10 @@ type Exchange struct {
 }
 
 // Begin prepares x for the request whose head is in x.Request. Only memory and
-// State remain of the previous request. On a TLS connection, the request's scheme
-// is "https" whatever scheme says.
-func (x *Exchange) Begin(conn *Conn, scheme string) {
-	x.Conn, x.Request.Scheme, x.Interim = conn, scheme, nil
+// State remain of the previous request. The request's scheme depends only on whether
+// conn uses TLS.
+func (x *Exchange) Begin(conn *Conn) {
+	x.Conn, x.Request.Scheme, x.Interim = conn, "http", nil
 	if conn.TLS != nil {
 		x.Request.Scheme = "https"
 	}

@@ -113,7 +113,7 @@ func (c *client) ask() {
 			}
 		}
 	}
-	x.Begin(&exchange.Conn{}, "http")
+	x.Begin(&exchange.Conn{})
 	x.Timeouts = exchange.Timeouts{Connect: 10 * time.Second, Head: 20 * time.Second, Idle: 20 * time.Second}
 	leaves := c.rnd.IntN(10) == 0
 	if leaves {

@@ -43,7 +43,7 @@ func newForwarder(t *testing.T, upstream Upstream) (f *Forwarder, prepare func(*
 	catalog.Replace(instances, 1)
 	f.SetSnapshot(catalog.Snapshot(), nil, true)
 	return f, func(r *Request) {
-		r.x.Begin(new(exchange.Conn), "http")
+		r.x.Begin(new(exchange.Conn))
 		r.x.Request.Method, r.x.Start, r.Route = "GET", time.Now(), users
 	}
 }

@@ -2,7 +2,6 @@ package http1
 
 import (
 	"strings"
-	"unsafe"
 
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -45,7 +44,7 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 		if b[i] != ':' || i == start {
 			return endOfFields(b, i, start)
 		}
-		name := view(b[start:i])
+		name := exchange.View(b[start:i])
 		for i++; i < len(b) && codec.IsSpace(b[i]); i++ {
 		}
 		from := i
@@ -61,7 +60,7 @@ func parseFields(b []byte, i int, f *exchange.Fields, h *head, maxFields int) (i
 		if count > maxFields {
 			return needMore, codec.ReasonTooManyFields
 		}
-		field := exchange.Field{Name: name, Value: view(b[from:to]), ID: exchange.LookupField(name), Valid: true}
+		field := exchange.Field{Name: name, Value: exchange.View(b[from:to]), ID: exchange.LookupField(name), Valid: true}
 		if codec.IsHopByHop(field.ID) {
 			h.addHopByHop(field)
 		} else {
@@ -188,6 +187,3 @@ func (h *head) upgradeProtocol() string {
 	}
 	return h.upgrade
 }
-
-// view returns b as a string that shares its memory.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -25,7 +25,7 @@ func parseRequest(b []byte, req *exchange.Request, h *head, limits headLimits) (
 	if b[i] != ' ' || i == 0 {
 		return needMore, badMethod(b[i])
 	}
-	req.Method = view(b[:i])
+	req.Method = exchange.View(b[:i])
 	if req.Method == http.MethodConnect {
 		return needMore, codec.ReasonConnect
 	}
@@ -89,7 +89,7 @@ func parseTarget(b []byte, i int, req *exchange.Request, limit int) (int, codec.
 			return needMore, reason
 		}
 	}
-	i += codec.ParsePath(view(b[i:]), req)
+	i += codec.ParsePath(exchange.View(b[i:]), req)
 	if i < len(b) && b[i] == '%' {
 		if len(b)-i < 3 {
 			return needMore, checkTargetLength(i-start, limit)
@@ -123,7 +123,7 @@ func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, codec.
 		}
 		i++
 	}
-	scheme := view(b[start:i])
+	scheme := exchange.View(b[start:i])
 	if len(b)-i < len("://") {
 		return needMore, codec.ReasonNone
 	}
@@ -141,7 +141,7 @@ func parseScheme(b []byte, i int, req *exchange.Request, limit int) (int, codec.
 	if c := b[i]; c != '/' && c != '?' && c != ' ' {
 		return needMore, badTarget(c)
 	}
-	req.Authority = view(b[authority:i])
+	req.Authority = exchange.View(b[authority:i])
 	if !codec.ValidAuthority(req.Authority) {
 		return needMore, codec.ReasonTarget
 	}

@@ -19,7 +19,7 @@ func parseResponse(b []byte, resp *exchange.Response, h *head, limits headLimits
 	default:
 		return needMore, 0, codec.ReasonStatusLine
 	}
-	status, ok := codec.ParseDecimal(view(b[9:12]))
+	status, ok := codec.ParseDecimal(exchange.View(b[9:12]))
 	if !ok || status < 100 || status > 599 {
 		return needMore, 0, codec.ReasonStatusLine
 	}

@@ -57,7 +57,7 @@ func (c *serverConn) startBody() codec.Reason {
 func (c *serverConn) serve() bool {
 	s := c.sess
 	x := &s.x
-	x.Begin(&c.info, "http")
+	x.Begin(&c.info)
 	if x.Request.Proto == exchange.HTTP11 {
 		x.Interim = c
 	}

@@ -64,7 +64,7 @@ func (ss *serverStream) parseRequest(c *serverConn, end bool) codec.Reason {
 		c.now = time.Now()
 	}
 	x := &ss.exchange
-	x.Begin(&c.info, "http")
+	x.Begin(&c.info)
 	x.Start, x.Interim = c.now, ss
 	ss.body = requestBody{ss: ss, pace: c.srv.Options.Pace(), continued: !req.ExpectContinue}
 	return codec.ReasonNone

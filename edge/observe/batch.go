@@ -1,6 +1,6 @@
 package observe
 
-import "unsafe"
+import "github.com/grayfed/grayfed/edge/exchange"
 
 // batch holds queued records and the memory of their strings, which is reused.
 type batch struct {
@@ -41,7 +41,7 @@ func (b *batch) add(r *Record, size int) {
 		}
 		begin := len(b.text)
 		b.text = append(b.text, *s...)
-		*s = view(b.text[begin:])
+		*s = exchange.View(b.text[begin:])
 	}
 }
 
@@ -53,6 +53,3 @@ func (b *batch) reset() {
 	}
 	b.records, b.text, b.size = b.records[:0], b.text[:0], 0
 }
-
-// view returns b as a string without copying. It is valid until b is written to.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -47,7 +47,7 @@ func (f *grayfed) Serve(r *Request) {
 	x := &c.exchange
 	x.Start = time.Now()
 	c.setRequest(r)
-	x.Begin(&c.conn, "http")
+	x.Begin(&c.conn)
 	x.Interim = c
 	leaves := time.AfterFunc(time.Until(r.Deadline), func() { x.Cancel(exchange.ErrClientGone) })
 	e.gateway.Serve(x)
