@@ -32,7 +32,7 @@ type InstanceChange struct {
 	Address string `json:"address,omitempty"`
 	Version string `json:"version,omitempty"`
 	// EarlierCompacted says that the instance had earlier changes, which etcd has compacted.
-	EarlierCompacted bool `json:"earlierCompacted,omitempty"`
+	EarlierCompacted bool `json:"earlier_compacted,omitempty"`
 }
 
 // InstanceHistory lists changes of instances, newest first.

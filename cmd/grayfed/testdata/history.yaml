@@ -25,7 +25,7 @@ changes:
     edge: az1-b
     address: 10.0.1.7:80
     version: v1
-    earlierCompacted: true
+    earlier_compacted: true
   - service: users
     id: u2
     revision: 7
