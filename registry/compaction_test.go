@@ -71,7 +71,7 @@ func TestEdgesThatDoNotCompactHinderNobody(t *testing.T) {
 	r.fillSteadily(a, b)
 }
 
-// After a restore from a backup, compaction goes on from the revisions of the backup. Nobody is
+// After a restore from a backup, compaction continues from the revisions of the backup. Nobody is
 // told that etcd is not compacted, and advised to turn that off.
 func TestCompactionGoesOnAfterRestore(t *testing.T) {
 	t.Parallel()

@@ -169,7 +169,7 @@ func TestDrainThatIsOverwrittenIsTold(t *testing.T) {
 	})
 }
 
-// Writes go on when etcd has lost the lease that tombstones and receipts
+// Writes continue when etcd has lost the lease that tombstones and receipts
 // hang on.
 func TestSharedLeaseIsReplacedWhenItIsLost(t *testing.T) {
 	t.Parallel()

@@ -14,7 +14,7 @@ import (
 // sharedEtcd is the endpoint of the etcd that most tests share, a prefix each.
 var sharedEtcd string
 
-// withEtcd runs the tests beside one etcd.
+// withEtcd runs the tests next to one etcd.
 type withEtcd struct{ *testing.M }
 
 func (m withEtcd) Run() int {

@@ -9,7 +9,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// An edge that alone has lost etcd goes on hearing its instances. Whoever has
+// An edge that alone has lost etcd continues hearing its instances. Whoever has
 // adopted them does not, and must not take them for dead.
 func TestHeartbeatsAtAnEdgeWithoutEtcdReachWhoAdopted(t *testing.T) {
 	t.Parallel()

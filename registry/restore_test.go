@@ -84,7 +84,7 @@ func (m *movableEtcd) backup() string {
 	return backup
 }
 
-// An etcd that was set back to a backup, or is empty, gets the instances back that it lacks.
+// An etcd that was rolled back to a backup, or is empty, gets the instances back that it lacks.
 // No edge drops them meanwhile. What is written there before that counts.
 func TestEtcdThatWasSetBackGetsInstancesBack(t *testing.T) {
 	t.Parallel()

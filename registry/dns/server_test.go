@@ -25,7 +25,7 @@ type record struct {
 // zone is what a server answers with.
 type zone struct {
 	records map[string][]record // by name with a final dot; a name without records has none
-	// soaTTL, when not 0, goes into the SOA record beside an absence.
+	// soaTTL, when not 0, goes into the SOA record next to an absence.
 	soaTTL uint32
 	// broken are answered SERVFAIL: names, or kinds of question.
 	broken []string

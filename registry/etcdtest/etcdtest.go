@@ -12,12 +12,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// startTimeout bounds the wait for a member that elects itself; it takes a tenth of
-// a second where nothing else runs.
+// startTimeout limits the wait for an election, which takes 0.1 s on an idle machine.
 const startTimeout = 20 * time.Second
 
-// Start starts a member with a data folder and ports of its own, which ends
-// with the test, or by stop before that. The test fails when it does not start.
+// Start starts a member with its own folder and ports, or fails the test. The member runs until
+// stop is called or the test ends.
 func Start(t testing.TB) (endpoint string, stop func()) {
 	t.Helper()
 	server, err := Run(t.TempDir(), nil)
@@ -29,10 +28,8 @@ func Start(t testing.TB) (endpoint string, stop func()) {
 	return "http://" + Address(server), stop
 }
 
-// Run starts a member, the only one of its cluster, on ports of its own, and
-// waits until it serves; the caller closes it. Its data is in dir; edit, which
-// may be nil, changes its settings. Its short election timeout is what allows
-// leases of one second.
+// Run starts a cluster of one member with its data in dir, and waits until it serves. The caller
+// closes it. edit may be nil. The short election timeout allows leases of one second.
 func Run(dir string, edit func(*embed.Config)) (*embed.Etcd, error) {
 	server, err := Begin(dir, edit)
 	if err != nil {
@@ -45,8 +42,8 @@ func Run(dir string, edit func(*embed.Config)) (*embed.Etcd, error) {
 	return server, nil
 }
 
-// Begin starts a member as [Run] does, but does not wait until it serves: a member of
-// several cannot before most of them run.
+// Begin is like [Run] but does not wait. A member of a larger cluster serves only when a majority
+// runs.
 func Begin(dir string, edit func(*embed.Config)) (*embed.Etcd, error) {
 	cfg := embed.NewConfig()
 	cfg.Dir = dir
@@ -77,5 +74,5 @@ func WaitReady(server *embed.Etcd) error {
 	}
 }
 
-// Address is where clients reach a member: host:port.
+// Address returns the host:port of a member's client listener.
 func Address(server *embed.Etcd) string { return server.Clients[0].Addr().String() }
