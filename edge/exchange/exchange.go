@@ -118,7 +118,7 @@ func (r *Response) MayReadRequest() bool {
 type Body interface {
 	// Next returns the next piece, which is valid until the next call of any
 	// method. At the end it returns io.EOF and no bytes; any other error is
-	// an [*Error] and final.
+	// an [*Error] and final. A piece may be empty, which does not end the body.
 	Next() ([]byte, error)
 	// Buffered returns the whole body without consuming it, and true, when
 	// it has been received completely and nothing was pulled yet: such a
@@ -171,6 +171,16 @@ type Waiter interface {
 func MayWait(body Body) bool {
 	waiter, ok := body.(Waiter)
 	return !ok || waiter.Waits()
+}
+
+// AwaitEnd pulls the body of a [Bodyless] response, so that the endpoint can finish. It stops
+// at the first byte or error, because the response is complete either way.
+func AwaitEnd(body Body) {
+	for {
+		if piece, err := body.Next(); err != nil || len(piece) > 0 {
+			return
+		}
+	}
 }
 
 // Tunnel is the upstream's side of an upgraded connection (WebSocket). Read and Write may

@@ -112,14 +112,15 @@ func appendPiece(out []byte, kind bodyKind, piece []byte) []byte {
 
 // writePiece writes out and then a piece of a body, without copying the piece.
 func (s *sock) writePiece(out []byte, kind bodyKind, piece []byte, idle time.Duration) error {
-	if kind == bodyChunked {
+	chunk := kind == bodyChunked && len(piece) > 0 // an empty chunk would end the body
+	if chunk {
 		out = append(strconv.AppendInt(out, int64(len(piece)), 16), "\r\n"...)
 	}
 	_, err := s.write(out, idle)
 	if err == nil {
 		_, err = s.write(piece, idle)
 	}
-	if err == nil && kind == bodyChunked {
+	if err == nil && chunk {
 		_, err = s.write(append(out[:0], "\r\n"...), idle)
 	}
 	return err

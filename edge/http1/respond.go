@@ -63,7 +63,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (keepAlive bool, failure *exc
 	if kind == bodyNone {
 		failure = c.flush()
 		if failure == nil && resp.Body != nil {
-			_, _ = resp.Body.Next() // let the endpoint finish; the response is complete either way
+			exchange.AwaitEnd(resp.Body)
 		}
 		return keepAlive, failure
 	}

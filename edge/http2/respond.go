@@ -41,7 +41,7 @@ func (ss *serverStream) respond() *exchange.Error {
 	if body == nil {
 		failure := ss.sendHead(true, true)
 		if failure == nil && resp.Body != nil {
-			_, _ = resp.Body.Next() // let the endpoint finish; the response is complete either way
+			exchange.AwaitEnd(resp.Body)
 		}
 		return failure
 	}
