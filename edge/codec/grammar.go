@@ -66,6 +66,12 @@ func Consists(s string, class uint8) bool { return s != "" && Skip(s, 0, class) 
 // IsToken reports whether s is a token.
 func IsToken(s string) bool { return Consists(s, ClassToken) }
 
+// HasValidName reports whether a field's name is a token. Well-known names are not scanned.
+// Their lookalikes are, because they may have any byte instead of a dash.
+func HasValidName(field *exchange.Field) bool {
+	return field.ID != exchange.FieldOther && field.ID != exchange.FieldLookalike || IsToken(field.Name)
+}
+
 // SkipText returns the index of the first byte from i on that is not allowed in a field
 // value (a control character other than a tab), or len(b). It tests eight bytes at a time.
 func SkipText(b []byte, i int) int {

@@ -19,8 +19,8 @@ var statusLines = func() (lines [600]string) {
 	return lines
 }()
 
-// appendFields appends fields, except hop-by-hop fields and those with control
-// characters. A handler's mistake must not split a message.
+// appendFields appends fields, except hop-by-hop and invalid ones. A handler's mistake
+// must not split a message.
 func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) {
 	list := fields.All()
 	for i := range list {
@@ -32,7 +32,7 @@ func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) 
 		out = append(out, field.Name...)
 		out = append(out, ": "...)
 		out = append(out, field.Value...)
-		if !field.Valid && codec.SkipText(out, line) < len(out) {
+		if !field.Valid && (!codec.HasValidName(field) || codec.SkipText(out, line+len(field.Name)) < len(out)) {
 			out = out[:line]
 			continue
 		}

@@ -120,7 +120,7 @@ func appendFields(out []byte, fields *exchange.Fields) (_ []byte, hasDate bool) 
 	list := fields.All()
 	for i := range list {
 		field := &list[i]
-		if codec.IsHopByHop(field.ID) || (!field.Valid && (!codec.IsToken(field.Name) || !codec.IsFieldValue(field.Value))) {
+		if codec.IsHopByHop(field.ID) || (!field.Valid && (!codec.HasValidName(field) || !codec.IsFieldValue(field.Value))) {
 			continue
 		}
 		hasDate = hasDate || field.ID == exchange.FieldDate
