@@ -66,6 +66,13 @@ type Request struct {
 	Trailer string
 }
 
+// BufferedBody returns the body, and whether all of it has arrived and it matches
+// ContentLength. Body must not be nil.
+func (r *Request) BufferedBody() (data []byte, whole bool) {
+	data, whole = r.Body.Buffered()
+	return data, whole && (r.ContentLength < 0 || int64(len(data)) == r.ContentLength)
+}
+
 // Response is the response for the client. The handler or a transport fills it in.
 type Response struct {
 	Status int // 200 to 599, or 101 with a Tunnel

@@ -22,7 +22,7 @@ func (c *serverConn) respond(x *exchange.Exchange) (keepAlive bool, failure *exc
 		return false, c.serveTunnel(x)
 	}
 	keepAlive = s.head.persistent(req.Proto) && !resp.CloseConnection && !c.srv.Closing.Due(c.info.ID, c.eng.Now())
-	if req.Body != nil {
+	if s.hasBody() {
 		keepAlive = s.body.startResponse(x) && keepAlive
 	}
 	kind, length := bodyNone, int64(0)

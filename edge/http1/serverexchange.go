@@ -91,7 +91,7 @@ func (c *serverConn) finish(noPanic, keepAlive bool, failure *exchange.Error) bo
 	noPanic = c.eng.OnPanic.Each(
 		func() { s.dropOut(c.eng); x.CloseResponse() },
 		func() {
-			if x.Request.Body != nil {
+			if s.hasBody() {
 				s.body.finish()
 			}
 		},
@@ -110,7 +110,7 @@ func (c *serverConn) finish(noPanic, keepAlive bool, failure *exchange.Error) bo
 		}
 		return false
 	}
-	if keepAlive && x.Request.Body != nil {
+	if keepAlive && s.hasBody() {
 		keepAlive = s.body.discard()
 	}
 	if !keepAlive && x.Response.Tunnel == nil && c.hasUnreadInput() {

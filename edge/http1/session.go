@@ -24,6 +24,10 @@ func newSession() *session {
 	return s
 }
 
+// hasBody reports whether the client's request has a body. x.Request.Body does not show
+// that, because the handler may have replaced it.
+func (s *session) hasBody() bool { return s.in.kind != bodyNone }
+
 func (s *session) takeOut(eng *codec.Engine) []byte {
 	if s.outBuffer == nil {
 		s.outBuffer = eng.GetBuffer(codec.BufferLarge)

@@ -17,7 +17,7 @@ func (ur *upstreamRequest) prepare() {
 	ur.allBuffered = kind == bodyNone
 	if kind != bodyNone {
 		var piece []byte
-		if piece, ur.allBuffered = req.Body.Buffered(); ur.allBuffered {
+		if piece, ur.allBuffered = req.BufferedBody(); ur.allBuffered {
 			out = appendPiece(out, kind, piece)
 			if kind == bodyChunked {
 				out = appendLastChunk(out, req.Body.Trailer())

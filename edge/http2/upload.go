@@ -76,7 +76,7 @@ func (u *upload) send() error {
 	ur := u.request
 	req := &ur.x.Request
 	left, idle := req.ContentLength, ur.writeTimeout()
-	if data, whole := bufferedBody(req); whole {
+	if data, whole := req.BufferedBody(); whole {
 		return ur.sendLast(data, idle) // it is not pulled, so it can be sent again, even after a 503
 	}
 	ur.replay = ur.replay[:0]

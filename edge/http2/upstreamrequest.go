@@ -108,7 +108,7 @@ func (ur *upstreamRequest) sendRequest() error {
 	var trailer *exchange.Fields
 	hasBody, whole := req.Body != nil && req.ContentLength != 0, false
 	if hasBody {
-		if data, whole = bufferedBody(req); whole {
+		if data, whole = req.BufferedBody(); whole {
 			trailer = ur.trailerOf(req)
 		}
 	}
@@ -145,12 +145,6 @@ func (ur *upstreamRequest) sendRequest() error {
 		ur.upload.start()
 	}
 	return nil
-}
-
-// bufferedBody returns the request's body, and whether all of it has arrived.
-func bufferedBody(req *exchange.Request) (data []byte, whole bool) {
-	data, whole = req.Body.Buffered()
-	return data, whole && (req.ContentLength < 0 || int64(len(data)) == req.ContentLength)
 }
 
 // trailerOf returns the trailer fields that follow a body that has ended. It
