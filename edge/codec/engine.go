@@ -27,7 +27,8 @@ const trimTicks = 50
 // of 0 means none.
 type Engine struct {
 	// OnPanic receives the panics of servers, transports and the sweeper. A panic ends at
-	// most one request or connection. Set it before the engine is used.
+	// most one request or connection. If it is nil, a panic ends the process. Set it before
+	// the engine is used.
 	OnPanic guard.Handler
 	// Poison clears released buffers, so that tests find code that still reads them.
 	Poison bool

@@ -11,7 +11,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
-// statusLines holds the status line of each status with a known phrase.
+// statusLines holds the status line of each status from 100 to 599.
 var statusLines = func() (lines [600]string) {
 	for status := 100; status < len(lines); status++ {
 		lines[status] = fmt.Sprintf("HTTP/1.1 %d %s\r\n", status, http.StatusText(status))

@@ -35,8 +35,8 @@ func (l *link) readFrames() error {
 			}
 			payload := l.in.B[l.in.R+frameHeaderLen : l.in.R+frameHeaderLen+h.length]
 			l.in.R += frameHeaderLen + h.length
-			if fault := l.frame(h, payload); fault != nil {
-				return fault
+			if bad := l.frame(h, payload); bad != nil {
+				return bad
 			}
 		}
 		l.side.onBatchEnd()

@@ -114,22 +114,22 @@ func (l *link) stopFlushing() {
 }
 
 // freeOut releases a queue's buffer, unless the queue has outgrown it.
-func (l *link) freeOut(out []byte, home *codec.Buffer) {
-	if home != nil && cap(out) == len(home.B) {
-		l.eng.PutBuffer(home)
+func (l *link) freeOut(out []byte, buffer *codec.Buffer) {
+	if buffer != nil && cap(out) == len(buffer.B) {
+		l.eng.PutBuffer(buffer)
 	}
 }
 
 // write writes the current queue. mu is held, but not while it writes.
 func (l *link) write() {
-	out, home := l.out, l.outBuffer
+	out, buffer := l.out, l.outBuffer
 	l.out, l.outBuffer, l.control = nil, nil, 0
 	l.taken += int64(len(out))
 	if err := l.writeOut(out, l.writeTimeout()); err != nil {
 		l.broken = true
 		l.fail(fmt.Errorf("write: %w", err))
 	}
-	l.freeOut(out, home)
+	l.freeOut(out, buffer)
 	l.wakeBlocked()
 }
 

@@ -212,7 +212,7 @@ func (c *upstreamConn) Sweep(now int64) {
 	if slots, changed := c.assumeLimit(now); changed {
 		c.t.setSlots(c, slots)
 	}
-	if shut := c.windowStalled(); c.congested.Swap(shut) && !shut {
+	if stalled := c.windowStalled(); c.congested.Swap(stalled) && !stalled {
 		c.t.serveQueue()
 	}
 	idle, lost := c.checkLiveness(now)
@@ -284,13 +284,13 @@ func (c *upstreamConn) ping() bool {
 // dropped silently, for example by a firewall. A PING finds out, and new exchanges use
 // other connections until something is received. mu is held.
 func (c *upstreamConn) suspect(sent int64) {
-	now, heard := c.eng.Now(), c.lastRead.Load()
-	if c.gotSettings && heard >= sent || now-sent <= int64(codec.SweepInterval) {
+	now, lastRead := c.eng.Now(), c.lastRead.Load()
+	if c.gotSettings && lastRead >= sent || now-sent <= int64(codec.SweepInterval) {
 		return
 	}
 	// If no PING may be sent, the connection is suspected once a PING would have shown
 	// that it is lost.
-	if c.ping() || now-heard > int64(c.t.options.PingInterval+c.t.options.PingTimeout) {
+	if c.ping() || now-lastRead > int64(c.t.options.PingInterval+c.t.options.PingTimeout) {
 		c.suspected.Store(true)
 	}
 }

@@ -72,10 +72,10 @@ func (l *link) windowStalled() bool {
 	if s.opened {
 		little /= 4
 	}
-	shut := l.sendWindow <= little && l.uploadWaits()
+	stalled := l.sendWindow <= little && l.uploadWaits()
 	if s.stalledTicks < maxStalledTicks {
 		s.stalledTicks++
-		if !shut || s.opened {
+		if !stalled || s.opened {
 			s.stalledTicks = 0
 		}
 		if s.stalledTicks == maxStalledTicks {
@@ -83,7 +83,7 @@ func (l *link) windowStalled() bool {
 		}
 	}
 	s.opened = false
-	return shut
+	return stalled
 }
 
 // uploadWaits reports whether a stream waits to send more. mu is held.
