@@ -29,7 +29,7 @@ type source[T any] struct {
 
 	seen    []fileState // at the last read
 	readAt  time.Time
-	sum     [sha256.Size]byte // of the content that was read last
+	sum     [sha256.Size]byte // of the content that was read last; zero if reading failed
 	pending []fileState       // changed at the last poll, and not read yet
 	failure string            // why the current content is not active; "" if it is
 }
@@ -64,7 +64,8 @@ func (s *source[T]) stat() []fileState {
 // unchanged reports whether the files are certain to have the content that was read last.
 func (s *source[T]) unchanged(found []fileState) bool {
 	young := func(f fileState) bool { return f.modified > s.readAt.Add(-racyWindow).UnixNano() }
-	return slices.Equal(found, s.seen) && !slices.ContainsFunc(found, young)
+	readable := s.sum != [sha256.Size]byte{} // chmod and chown do not show in a fileState
+	return readable && slices.Equal(found, s.seen) && !slices.ContainsFunc(found, young)
 }
 
 // load reads the files for the first time.
