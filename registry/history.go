@@ -97,5 +97,20 @@ func decodeChange(key federation.Key, kv *mvccpb.KeyValue) federation.InstanceCh
 		change.Attribution, change.Removed = value.Tombstone.Stamp, true
 		change.Time = cmp.Or(change.Time, stored.tomb.At)
 	}
+	change.Edge, change.Action, change.Author = displayText(change.Edge), displayText(change.Action), displayText(change.Author)
+	if _, err := change.Time.MarshalJSON(); err != nil { // Go parses zone offsets that it cannot encode
+		change.Time = time.Time{}
+	}
 	return change
+}
+
+// displayText shortens unvalidated text from etcd and makes it safe to print in a terminal.
+func displayText(text string) string {
+	safe := []byte(text[:min(len(text), maxAuthorBytes)])
+	for i, c := range safe {
+		if c < ' ' || c > '~' {
+			safe[i] = '?'
+		}
+	}
+	return string(safe)
 }

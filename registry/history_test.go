@@ -167,3 +167,27 @@ func TestReceiptOfAnOlderEdgeIsRead(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
+
+// One malformed value must not break the history, inflate it, or control an operator's terminal.
+func TestHistoryOfHostileValues(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	a := r.start("a", "az1", "east")
+	text := `\u001b[2J\n` + strings.Repeat("x", 100_000)
+	for n, at := range []string{"2999-01-01T00:00:00+24:00", "9999-12-31T23:00:00-24:00"} {
+		id := fmt.Sprint("u", n)
+		r.write(r.keys.instance(key(id)), fmt.Sprintf(`{"schema":1,"tombstone":{"service":%q,"id":%q,"at":"2999-01-01T00:00:00Z",`+
+			`"stamp":{"lamport":1,"time":%q,"origin":"%[4]s","action":"%[4]s","author":"%[4]s"}}}`, key(id).Service, id, at, text))
+	}
+	history, err := a.History(t.Context(), federation.Key{}, 10)
+	if _, encodeErr := json.Marshal(history); err != nil || encodeErr != nil || len(history.Changes) != 2 {
+		t.Errorf("%d changes, %v, %v", len(history.Changes), err, encodeErr)
+	}
+	for _, c := range history.Changes {
+		for _, got := range []string{c.Edge, c.Action, c.Author} {
+			if got == "" || len(got) > maxAuthorBytes || strings.ContainsAny(got, "\x1b\n") {
+				t.Errorf("%s: %s", c.ID, federation.Quote(got))
+			}
+		}
+	}
+}
