@@ -17,6 +17,14 @@ func (s *Server) getInstanceHistory(r *request) (any, error) {
 	if err != nil || limit < 1 || limit > api.MaxHistoryLimit {
 		return nil, plainProblem(http.StatusBadRequest, fmt.Sprintf("limit: found %s, allowed 1 to %d", federation.Quote(text), api.MaxHistoryLimit))
 	}
+	if r.token.services != nil {
+		// The registry serves one call at a time. A service must not fill its queue and lock operators out.
+		if _, busy := s.historyReaders.LoadOrStore(r.token.hash, nil); busy {
+			return nil, problem(http.StatusServiceUnavailable, api.ProblemUnavailable, "Too Many History Requests",
+				"a token with the role register may have one history request in progress: try again")
+		}
+		defer s.historyReaders.Delete(r.token.hash)
+	}
 	history, err := s.opts.Registry().History(r.Context(), r.key(), limit)
 	if !r.token.write || r.token.services != nil {
 		// With its hash, a lesser role could guess a weak token offline.

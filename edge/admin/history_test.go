@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/grayfed/grayfed/federation"
@@ -64,4 +65,40 @@ func TestHistoryByRole(t *testing.T) {
 			}
 		}
 	}
+}
+
+// slowHistory blocks calls for the instance "slow" until they can receive from step twice.
+type slowHistory struct {
+	Registry
+	step chan struct{}
+}
+
+func (s slowHistory) History(ctx context.Context, of federation.Key, limit int) (federation.InstanceHistory, error) {
+	if of.ID == "slow" {
+		<-s.step
+		<-s.step
+	}
+	return s.Registry.History(ctx, of, limit)
+}
+
+func TestServiceCannotCrowdOutReadersOfHistory(t *testing.T) {
+	tokens, step := filepath.Join(t.TempDir(), "tokens"), make(chan struct{})
+	write(t, tokens, "read "+readToken+"\nregister user-service "+usersToken+"\n")
+	r := newRig(t, func(o *Options) {
+		slow := slowHistory{o.Registry(), step}
+		o.TokensFile, o.Registry = tokens, func() Registry { return slow }
+	})
+	want := func(token, id string, status int) {
+		if got := r.send(http.MethodGet, "/v1/history/instances/user-service/"+id, "", "Authorization", "Bearer "+token); got.StatusCode != status {
+			t.Errorf("%s: %s, want %d", id, got.Status, status)
+		}
+	}
+	var first sync.WaitGroup
+	first.Go(func() { want(usersToken, "slow", http.StatusOK) })
+	step <- struct{}{}
+	want(usersToken, "second", http.StatusServiceUnavailable)
+	want(readToken, "operator", http.StatusOK)
+	step <- struct{}{}
+	first.Wait()
+	want(usersToken, "afterwards", http.StatusOK)
 }

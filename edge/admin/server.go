@@ -35,6 +35,8 @@ type Server struct {
 	writes      writeLimits
 	scrape      http.Handler // of /metrics
 
+	historyReaders sync.Map // hashes of the register tokens with a history request in progress
+
 	engine      *codec.Engine
 	api, health *listener // nil before Open; health also without address
 	// stopping is closed when Run shuts down, which ends event streams.
