@@ -54,7 +54,7 @@ func startChild(args []string, stdout, stderr io.Writer, log *slog.Logger) (*chi
 	p.running, exited = context.WithCancel(context.Background())
 	go func() {
 		defer exited()
-		_ = p.command.Wait() // see code
+		_ = p.command.Wait() // child.code reports the result
 		p.logEnd(log, time.Since(started))
 	}()
 	return p, nil

@@ -120,7 +120,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// argumentCount accepts least to most arguments. Otherwise its error is usage.
+// argumentCount accepts between least and most arguments. usage is the error message otherwise.
 func argumentCount(least, most int, usage string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) < least || len(args) > most {

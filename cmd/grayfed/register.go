@@ -71,7 +71,7 @@ The exit code is PROGRAM's. It is 128 plus the signal's number if a signal ended
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// Survive the reader of the log. With signal.Ignore, PROGRAM would ignore SIGPIPE too.
+			// Keep running if the log's reader exits. With signal.Ignore, PROGRAM would ignore SIGPIPE too.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 			options, err := r.options(slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 			if err != nil {

@@ -27,7 +27,7 @@ func TestEventsRing(t *testing.T) {
 	select {
 	case <-published:
 	default:
-		t.Error("nobody was told the published")
+		t.Error("subscribers were not notified")
 	}
 	details := func(events []api.Event) (text string) {
 		for _, event := range events {

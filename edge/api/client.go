@@ -253,7 +253,7 @@ func (c *Client) do(ctx context.Context, method, path string, body any, o WriteO
 	if err != nil {
 		return nil, c.failed(ctx, request, err)
 	}
-	defer func() { _ = response.Body.Close() }() // nothing depends on it
+	defer func() { _ = response.Body.Close() }() // its error does not matter
 	data, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	switch {
 	case err != nil:

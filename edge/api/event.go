@@ -55,7 +55,7 @@ const (
 	EventMissed EventType = "missed"
 )
 
-// Events is the response to GET /v1/events to a request that accepts JSON: the latest events,
+// Events is the response to GET /v1/events for a request that accepts JSON: the latest events,
 // the oldest first.
 type Events struct {
 	Events []Event `json:"events"`

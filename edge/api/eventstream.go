@@ -58,7 +58,7 @@ func (c *Client) events(ctx context.Context, after string, alive func(), found f
 	if err != nil {
 		return c.failed(ctx, request, err)
 	}
-	defer func() { _ = response.Body.Close() }() // nothing depends on it
+	defer func() { _ = response.Body.Close() }() // its error does not matter
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if response.StatusCode != http.StatusOK || kind != ContentTypeEvents {
 		data, err := io.ReadAll(io.LimitReader(response.Body, MaxBody))

@@ -9,7 +9,7 @@ type ExplainRequest struct {
 	Query string `json:"query,omitempty"` // without "?"
 	// Headers are the request's headers, with one value per name.
 	Headers map[string]string `json:"headers,omitempty"`
-	// Tag is the value of x-release-tag. It excludes that header in Headers.
+	// Tag is the value of x-release-tag. If it is set, Headers must not have that header.
 	Tag string `json:"release_tag,omitempty"`
 	// ClientIP is the client's address, for routes that accept release tags only from trusted
 	// clients. Without it the client is untrusted.
@@ -46,7 +46,7 @@ type Explanation struct {
 	Subset string `json:"subset,omitempty"`
 	Rung   string `json:"rung,omitempty"`
 	Zone   string `json:"zone,omitempty"`
-	// Reason explains the lane or its lack: untagged, in-release, not-in-release, unknown-tag, ...
+	// Reason is why the lane was chosen, or why none was: untagged, in-release, not-in-release, unknown-tag, ...
 	Reason   string     `json:"reason,omitempty"`
 	Endpoint *Candidate `json:"endpoint,omitempty"`
 	// Steps are the rungs in the order in which they are tried, including skipped ones.

@@ -60,7 +60,7 @@ type Lane struct {
 	Groups []*Group
 }
 
-// Single reports whether the lane has exactly one instance.
+// Single reports whether the lane has one zone, with exactly one eligible endpoint.
 func (l *Lane) Single() bool { return len(l.Groups) == 1 && len(l.Groups[0].Endpoints) == 1 }
 
 // first returns the index of the group that the point selects by share, or -1 if no group has
