@@ -13,8 +13,9 @@ import (
 // requestBody is the body of a client's request. A transport may pull it on another
 // goroutine while the response is being written.
 type requestBody struct {
-	ss   *serverStream
-	pace codec.Pace
+	ss     *serverStream
+	pace   codec.Pace
+	length int64 // as the client announced it; the handler may change Request.ContentLength
 
 	mu         sync.Mutex
 	continued  bool // mu; 100 (Continue) was sent or is not needed
@@ -65,7 +66,7 @@ const maxReceiveBytes = lowMemoryWindow
 // those of other streams could have used the connection's window.
 func (b *requestBody) Receive() error {
 	ss := b.ss
-	if length := ss.exchange.Request.ContentLength; length < 0 || length > maxReceiveBytes || ss.l.window == lowMemoryWindow {
+	if b.length < 0 || b.length > maxReceiveBytes || ss.l.window == lowMemoryWindow {
 		return nil
 	}
 	b.sendContinue()

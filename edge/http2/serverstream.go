@@ -66,7 +66,7 @@ func (ss *serverStream) parseRequest(c *serverConn, end bool) codec.Reason {
 	x := &ss.exchange
 	x.Begin(&c.info)
 	x.Start, x.Interim = c.now, ss
-	ss.body = requestBody{ss: ss, pace: c.srv.Options.Pace(), continued: !req.ExpectContinue}
+	ss.body = requestBody{ss: ss, pace: c.srv.Options.Pace(), length: req.ContentLength, continued: !req.ExpectContinue}
 	return codec.ReasonNone
 }
 
