@@ -1,6 +1,9 @@
 package gateway
 
 import (
+	"net/http"
+	"slices"
+
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/route"
@@ -18,8 +21,10 @@ func (r *activeRequest) matchRoute() *filter.LocalReply {
 	in.Host, _ = exchange.SplitAuthority(request.Authority)
 	in.Path, in.Query = path, request.Query
 	// A preflight belongs to the route of the request that it announces.
+	announcedRoute := false
 	if in.Method = r.PreflightMethod(); in.Method != "" {
-		if index, _, result := table.Match(in); result == route.Matched && r.routing.routes[index].filters.AnswersPreflights() {
+		index, _, result := table.Match(in)
+		if announcedRoute = result == route.Matched; announcedRoute && r.routing.routes[index].filters.AnswersPreflights() {
 			r.setRoute(index)
 			return nil
 		}
@@ -27,6 +32,11 @@ func (r *activeRequest) matchRoute() *filter.LocalReply {
 	in.Method = request.Method
 	switch index, allow, result := table.Match(in); result {
 	case route.Matched:
+		// Only a route that exists for preflights may grant the requests of another.
+		if announcedRoute && r.routing.routes[index].filters.AnswersPreflights() &&
+			!slices.Equal(r.routing.matchers[index].Methods, []string{http.MethodOptions}) {
+			return replyNoCORS
+		}
 		r.setRoute(index)
 		return nil
 	case route.MethodNotAllowed:

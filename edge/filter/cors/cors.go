@@ -58,7 +58,7 @@ func (p *policy) Request(r *filter.Request) *filter.LocalReply {
 	switch {
 	case s.origin == "":
 		return replyOrigin
-	case !allows(p.AllowMethods, method):
+	case method == wildcard, !allows(p.AllowMethods, method): // a browser would take "*" for all methods
 		return replyMethod
 	}
 	for name := range strings.SplitSeq(headers, ",") {

@@ -121,6 +121,26 @@ func TestRequests(t *testing.T) {
 	}
 }
 
+// A page must not get permission for one route from the policy of another.
+func TestPreflightGrantsNothingOnOtherRoutes(t *testing.T) {
+	r, _ := serve(t, `
+- { id: public, path: "/**", upstream: users, cors: { allow_origins: ["*"], allow_methods: ["*"] } }
+- { id: admin, path: /admin, methods: [DELETE], upstream: users }
+- { id: read, path: /item, methods: [GET, OPTIONS], upstream: users, cors: { allow_origins: ["*"] } }
+- { id: write, path: /item, methods: [POST], upstream: users }
+- { id: form, path: /form, methods: [POST], upstream: users }
+- { id: form-preflight, path: /form, methods: [OPTIONS], upstream: users, cors: { allow_origins: ["*"] } }`)
+	for request, want := range map[string]int{
+		"DELETE /other": 204, "DELETE /admin": 403, "GET /item": 204, "POST /item": 403, "POST /form": 204,
+		"* /admin": 403, // a browser would cache the answer for all methods
+	} {
+		method, path, _ := strings.Cut(request, " ")
+		if a := r.Ask("OPTIONS", path, "Origin: https://evil.test", "Access-Control-Request-Method: "+method); a.StatusCode != want {
+			t.Errorf("preflight for %s: got %s, want %d", request, summary(a), want)
+		}
+	}
+}
+
 // FuzzOrigin compares the filter with a regular expression.
 func FuzzOrigin(f *testing.F) {
 	for _, origin := range []string{
