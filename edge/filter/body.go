@@ -11,7 +11,13 @@ import (
 //
 // A body that has arrived completely may be read by Buffered instead of Next. A wrapper that
 // needs the bytes must therefore override both. One that changes their number must also set
-// the message's ContentLength.
+// the message's ContentLength, to -1 if it is unknown. Buffered is called repeatedly and must
+// consume nothing. If it always reports false, the request counts as an upload and is not retried
+// after it was sent.
+//
+// A message without a body has a nil Body, which must not be wrapped. A request's body may be
+// pulled on another goroutine, even while Response runs. Its wrapper must therefore not use the
+// [Request], nor share state with Response without a lock.
 type Body struct{ exchange.Body }
 
 var _ interface {

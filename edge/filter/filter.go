@@ -5,8 +5,9 @@ package filter
 // Config is a policy's settings on one route.
 type Config interface {
 	// Compile returns the filter for a route. It must not change anything, because the new
-	// configuration may still be rejected. previous are the route's filters in the last
-	// configuration: a filter with state can find itself there and continue.
+	// configuration may still be rejected. It also validates documents, so it must expect
+	// missing and invalid values. previous are the route's filters in the last configuration:
+	// a filter with state can find itself there and continue.
 	Compile(route Route, previous []Filter) (Filter, error)
 }
 
@@ -45,7 +46,7 @@ type DoneFilter interface {
 	Done(*Request)
 }
 
-// PreflightFilter is a filter that answers questions about a request that is yet to be sent.
+// PreflightFilter is a filter that answers CORS preflights.
 type PreflightFilter interface {
 	// AnswersPreflights promises that Request replies whenever [Request.PreflightMethod] is
 	// set. The route then gets the preflights for its methods, even if OPTIONS is not among them.

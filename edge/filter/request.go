@@ -26,9 +26,11 @@ type Request struct {
 	// quota. Response does not run.
 	DryRun bool
 
-	// Tag is the input of the release decision. [Filter.Request] may change it.
+	// Tag is the input of the release decision. [Filter.Request] may change it. That does
+	// not change the x-release-tag that the upstream gets.
 	Tag route.RequestTag
-	// Release is the result of the decision; "" is the baseline.
+	// Release is the result of the decision; "" is the baseline. It can change after Decided,
+	// if the configuration changes while the request waits.
 	Release string
 	// AutoHost may be set to send each attempt with the endpoint's address as its host.
 	AutoHost bool
@@ -40,7 +42,8 @@ type Request struct {
 	// Text is memory for header values. Append to it and use [exchange.View] on the new part.
 	Text []byte
 
-	slots []interface{ reset() }
+	slots  []interface{ reset() }
+	waited bool
 }
 
 // MaxIdleText is how many bytes of [Request.Text] are kept for the next request.
@@ -48,7 +51,7 @@ const MaxIdleText = 4 << 10
 
 // Reset forgets the request, and keeps its memory and its peer.
 func (r *Request) Reset() {
-	r.ID, r.Client, r.Authority, r.Path = "", "", "", ""
+	r.ID, r.Client, r.Authority, r.Path, r.waited = "", "", "", "", false
 	r.Tag, r.Release, r.AutoHost, r.Instance = route.RequestTag{}, "", false, nil
 	r.ReplyHeader.Reset()
 	if r.Text = r.Text[:0]; cap(r.Text) > MaxIdleText {
@@ -78,8 +81,12 @@ func State[T any](r *Request) *T {
 
 // Wait runs work that may block, such as a call to another server. Its context ends after
 // timeout, or when the request is cancelled. After a cancellation Wait returns the reply that
-// the filter must return. Only Request and Decided may wait.
+// the filter must return. After the timeout it returns nil, and the filter decides.
+//
+// Only Request and Decided may wait. The time counts against the route's request timeout, but
+// that timeout does not end the wait.
 func (r *Request) Wait(timeout time.Duration, work func(context.Context)) *LocalReply {
+	r.waited = true
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if r.Await(interrupter(cancel)) == nil {
@@ -94,6 +101,9 @@ func (r *Request) Wait(timeout time.Duration, work func(context.Context)) *Local
 	}
 	return Interrupted
 }
+
+// Waited reports whether a filter has called Wait.
+func (r *Request) Waited() bool { return r.waited }
 
 type interrupter context.CancelFunc
 

@@ -92,11 +92,11 @@ func newGRPCRigOn(t *testing.T, network *Network, changes ...func(*Options)) *gr
 	engine := codec.NewEngine()
 	r := &grpcRig{Rig: NewRigOn(t, network, func(o *Options) {
 		Patient(t)(o)
-		for _, change := range changes {
-			change(o)
-		}
 		o.NewTransport = func(i *federation.Instance) (forward.Upstream, error) {
 			return http2.NewTransport(codec.TransportOptions{Address: i.Address, Engine: engine, Dial: network.Dial, ConnectTimeout: 5 * time.Second})
+		}
+		for _, change := range changes {
+			change(o)
 		}
 	})}
 	r.Run(engine.Run)

@@ -132,6 +132,7 @@ func TestHopsThatAreNotProcessed(t *testing.T) {
 	if here.Heads.Load() != 0 || there.Heads.Load() != 0 {
 		t.Errorf("endpoints were asked %d and %d times", here.Heads.Load(), there.Heads.Load())
 	}
+	Eventually(t, "the log has the release", func() bool { return strings.Contains(r.Log.String(), `"release":"v2-beta"`) })
 	// The twin, and that no slot was kept.
 	if got := sendHop(r, "POST", from(r, "")); got != (hopped{200, "served;instance=stable", "here"}) {
 		t.Errorf("the baseline: %+v", got)

@@ -233,7 +233,7 @@ func (r *Request) waitInQueue(queue *admission.Queue) (next candidate, reason Re
 		return next, QueueFull
 	}
 	defer waiter.Leave()
-	r.timing.queued = true
+	r.Waited = true
 	if cause := r.x.Await(waiter); cause != nil {
 		return next, cancelled(cause)
 	}

@@ -49,6 +49,9 @@ type Input struct {
 	// AutoHost sends each attempt with the endpoint's address as its host, like Envoy's
 	// auto_host_rewrite.
 	AutoHost bool
+	// Waited means that time has passed since Route was looked up, in the caller or in a queue.
+	// The route's plan may be outdated, and an endpoint gets less time than usual.
+	Waited bool
 }
 
 // Result is what happened to a request so far.
@@ -82,7 +85,7 @@ func (r *Request) Decide() Reason {
 	s := &r.search
 	s.plan = r.Route.service.current.Load()
 	s.decision = s.plan.Decide(r.Tag)
-	if waited {
+	if waited || r.Waited {
 		r.reloadPlan()
 	}
 	r.hashKey()
@@ -92,6 +95,9 @@ func (r *Request) Decide() Reason {
 // Send makes attempts until one has a response or no retry is allowed. With OK, the
 // response header is in the exchange, and the caller pulls the body.
 func (r *Request) Send() Reason {
+	if r.Waited {
+		r.reloadPlan()
+	}
 	r.Route.service.budget.Request()
 	r.watchUpload()
 	next, reason := r.pickFirst()
@@ -173,6 +179,9 @@ func (r *Request) Decision() *route.Decision {
 	}
 	return &r.search.decision
 }
+
+// Release returns the name of the release that was decided on, or "".
+func (r *Request) Release() string { return r.search.decision.Release }
 
 // Rung returns the rung of the last attempt, or [route.RungNone].
 func (r *Request) Rung() route.Rung { return r.at.rung }

@@ -25,7 +25,7 @@ func newDraining() draining {
 }
 
 // isStream reports whether a response is a gRPC or event stream. A response that may be
-// retried is none, nor is one that has no body by its method or status.
+// retried is not, nor is one that has no body by its method or status.
 func isStream(method string, resp *exchange.Response) bool {
 	if resp.ContentLength >= 0 || resp.Body == nil || isGatewayError(resp.Status) || exchange.Bodyless(method, resp.Status) {
 		return false

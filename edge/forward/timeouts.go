@@ -17,7 +17,6 @@ type timing struct {
 	// streaming means that the request is sent while it arrives. The timeouts for the
 	// response then start when it has been sent completely.
 	streaming bool
-	queued    bool // the request has waited for a slot
 	short     bool // the current attempt has less than half of the time that a first one gets
 }
 
@@ -114,7 +113,7 @@ func (r *Request) setStreaming() {
 func (r *Request) setAttemptDeadline() {
 	x, t := r.x, &r.timing
 	r.upload.stalled.Store(false)
-	delayed := r.Retries > 0 || t.queued
+	delayed := r.Retries > 0 || r.Waited
 	if t.streaming {
 		if x.Deadline = t.clientDeadline; delayed && !x.Deadline.IsZero() {
 			grpcwire.ReplaceTimeout(&x.Request.Header, time.Until(x.Deadline))

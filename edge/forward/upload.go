@@ -13,7 +13,7 @@ import (
 // the body ends. It also notes whether the client kept the transport waiting: a timeout is
 // then the client's fault.
 type upload struct {
-	exchange.Body       // nil if the request is no upload
+	exchange.Body       // nil if the request is not an upload
 	complete      bool  // the whole body had arrived before the current attempt
 	remaining     int64 // bytes that the transport has yet to pull; negative if unknown
 	service       *serviceState

@@ -52,9 +52,7 @@ func (g *Gateway) begin(x *exchange.Exchange) *activeRequest {
 // noteResult shows the filters what forwarding has decided so far. The release can change
 // while a request is queued.
 func (r *activeRequest) noteResult() {
-	if decision := r.forward.Decision(); decision != nil {
-		r.Release, r.Instance = decision.Release, r.forward.Instance()
-	}
+	r.Release, r.Instance = r.forward.Release(), r.forward.Instance()
 }
 
 // end notifies the filters and forgets the request.

@@ -110,13 +110,13 @@ func (r *activeRequest) decide() *filter.LocalReply {
 	if reply := r.route.filters.Request(&r.Request); reply != nil {
 		return reply
 	}
-	r.forward.Tag, r.forward.Client = r.Tag, r.Client
+	r.forward.Tag, r.forward.Client, r.forward.Waited = r.Tag, r.Client, r.Waited()
 	if reply := r.replyFor(r.forward.Decide()); reply != nil {
 		return reply
 	}
 	r.noteResult()
 	reply := r.route.filters.Decided(&r.Request)
-	r.forward.AutoHost = r.AutoHost
+	r.forward.AutoHost, r.forward.Waited = r.AutoHost, r.Waited()
 	return reply
 }
 

@@ -80,7 +80,7 @@ func FromHTTP(status int) string {
 }
 
 // ToHTTP returns the HTTP status for a gRPC status, by google.rpc.Code. It returns 200 if
-// status is no number.
+// status is not a number.
 func ToHTTP(status string) int {
 	statuses := [...]int{200, 499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401}
 	switch n, err := strconv.ParseUint(status, 10, 8); {

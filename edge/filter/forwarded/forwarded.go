@@ -31,7 +31,7 @@ type Filter struct {
 var _ filter.Filter = (*Filter)(nil)
 
 // maxPasses is how often edges of one federation may forward a request. Services that copy
-// header fields and call each other through edges are no loop, but their chains are rarely longer.
+// header fields and call each other through edges pass several, but rarely more than this.
 const maxPasses = 10
 
 var (
@@ -125,7 +125,7 @@ func (f *Filter) replaceFields(r *filter.Request, in *fields) {
 	}
 }
 
-// clientOf returns the last address in an X-Forwarded-For chain that is no trusted proxy, or
+// clientOf returns the last address in an X-Forwarded-For chain that is not a trusted proxy, or
 // the first if all are. An invalid entry ends the search, because earlier ones may be forged.
 func (f *Filter) clientOf(chain, peer string) (client string) {
 	for client = peer; chain != ""; {
