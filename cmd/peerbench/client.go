@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -29,11 +31,52 @@ type client struct {
 	target
 	dialer net.Dialer
 	header http.Header // sent with every request
-	conn   *http.ClientConn
+	conn   connection
+	direct bool // use a directConn
 	dials  int
 }
 
-func newClient(address string) *client { return &client{target: target{Address: address}} }
+// newClient returns a client for cleartext HTTP/1.1 that is suitable for measuring latency.
+func newClient(address string) *client {
+	return &client{target: target{Address: address}, direct: true}
+}
+
+type connection interface {
+	http.RoundTripper
+	io.Closer
+}
+
+// directConn writes and reads in the caller's goroutine. http.ClientConn hands each request
+// to two other goroutines, and on a busy machine their scheduling would count as latency.
+type directConn struct {
+	net.Conn
+	reader *bufio.Reader
+}
+
+func (c directConn) RoundTrip(r *http.Request) (*http.Response, error) {
+	deadline, _ := r.Context().Deadline()
+	var text bytes.Buffer // for a single write
+	if err := errors.Join(c.SetDeadline(deadline), r.Write(&text)); err != nil {
+		return nil, err
+	}
+	if _, err := text.WriteTo(c); err != nil {
+		return nil, err
+	}
+	return http.ReadResponse(c.reader, r)
+}
+
+func (c *client) dial(ctx context.Context) (connection, error) {
+	if c.direct {
+		conn, err := c.dialer.DialContext(ctx, "tcp4", c.Address)
+		return directConn{conn, bufio.NewReader(conn)}, err
+	}
+	transport := &http.Transport{
+		Protocols: c.only(), DialContext: c.dialer.DialContext, DisableCompression: true,
+		// The load generators negotiate X25519 too.
+		TLSClientConfig: &tls.Config{RootCAs: c.roots, ServerName: loadHost, CurvePreferences: []tls.CurveID{tls.X25519}},
+	}
+	return transport.NewClientConn(ctx, c.Scheme(), c.Address)
+}
 
 // response is an HTTP response with its body read.
 type response struct {
@@ -48,14 +91,11 @@ func (c *client) do(ctx context.Context, method, path, tag string) (_ response, 
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if c.conn == nil {
-		transport := &http.Transport{
-			Protocols: c.only(), DialContext: c.dialer.DialContext, DisableCompression: true,
-			// The load generators negotiate X25519 too.
-			TLSClientConfig: &tls.Config{RootCAs: c.roots, ServerName: loadHost, CurvePreferences: []tls.CurveID{tls.X25519}},
-		}
-		if c.conn, err = transport.NewClientConn(ctx, c.Scheme(), c.Address); err != nil {
+		conn, err := c.dial(ctx)
+		if err != nil {
 			return response{}, err
 		}
+		c.conn = conn
 		c.dials++
 	}
 	var content io.Reader
@@ -83,7 +123,11 @@ func (c *client) do(ctx context.Context, method, path, tag string) (_ response, 
 	return response{r.StatusCode, r.Header, body}, err
 }
 
-func (c *client) connected() bool { return c.conn != nil && c.conn.Err() == nil }
+// connected reports whether the server has kept the connection open. A direct client cannot know.
+func (c *client) connected() bool {
+	conn, ok := c.conn.(*http.ClientConn)
+	return ok && conn.Err() == nil
+}
 
 func (c *client) close() {
 	if c.conn != nil {
