@@ -203,3 +203,13 @@ func TestFailoverDefaults(t *testing.T) {
 		t.Errorf("dns is %+v", p.DNS)
 	}
 }
+
+// Gossip does not start unless the timeout is less than the interval.
+func TestGossipProbeTimeout(t *testing.T) {
+	for timeout, valid := range map[string]bool{"199ms": true, "200ms": false, "201ms": false} {
+		_, err := config.ParseBootstrap("edge.yaml", []byte(minimal+"gossip: { probe_interval: 200ms, probe_timeout: "+timeout+" }"))
+		if (err == nil) != valid {
+			t.Errorf("%s: %v", timeout, err)
+		}
+	}
+}

@@ -69,7 +69,7 @@ func (g *Gossip) decode(o *object) {
 	o.texts("peers", &g.Peers, maxList).check(validHostPort, "host:port").doc("Edges to join first, as host:port; others are discovered through etcd and gossip.")
 	o.duration("probe_interval", &g.ProbeInterval, 50*ms, 10*time.Second).or(200 * ms).doc("Time between two probes of other edges.")
 	o.duration("probe_timeout", &g.ProbeTimeout, 10*ms, 10*time.Second).or(100 * ms).
-		doc("Timeout of a probe, at most probe_interval; both grow automatically when edges are far apart.")
+		doc("Timeout of a probe, less than probe_interval; both grow automatically when edges are far apart.")
 	o.integer("suspicion_multiplier", &g.SuspicionMultiplier, 1, 10).or(3).
 		doc("How long a silent edge is suspected before it counts as dead, in probe intervals; larger federations wait longer (SuspicionMult of memberlist).")
 	o.integer("suspicion_max_multiplier", &g.SuspicionMaxMultiplier, 1, 10).or(2).
@@ -87,8 +87,8 @@ func (g *Gossip) validate(e *federation.FieldErrors) {
 	if advertise, ok := parseListenAddress(cmp.Or(g.Advertise, g.Bind)); !ok && g.Advertise != "" || ok && advertise.Addr().IsUnspecified() {
 		e.Add("gossip.advertise", federation.Quote(g.Advertise), "an ip:port that other edges reach (gossip.bind is "+g.Bind+")")
 	}
-	if g.ProbeTimeout > g.ProbeInterval {
-		e.Add("gossip.probe_timeout", formatDuration(g.ProbeTimeout), "at most gossip.probe_interval, "+formatDuration(g.ProbeInterval))
+	if g.ProbeTimeout >= g.ProbeInterval {
+		e.Add("gossip.probe_timeout", formatDuration(g.ProbeTimeout), "less than gossip.probe_interval, "+formatDuration(g.ProbeInterval))
 	}
 }
 

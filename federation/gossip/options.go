@@ -178,7 +178,7 @@ func (o Options) withDefaults() Options {
 func (o Options) validate() error {
 	var errs []error
 	reject := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
-	if t := o.Timing; t.ProbeTimeout > t.ProbeInterval-time.Millisecond {
+	if t := o.Timing; t.ProbeTimeout >= t.ProbeInterval {
 		reject("gossip: probe timeout is %s, must be less than the probe interval of %s", t.ProbeTimeout, t.ProbeInterval)
 	}
 	if !federation.ValidName(o.Federation) {
