@@ -124,24 +124,32 @@ func encode(to []byte, p payload) []byte {
 
 // decode reads a payload. An error wraps errMalformed.
 func decode[T any, P payloadPointer[T]](body []byte) (p T, err error) {
-	c := coder{data: body, decoding: true}
-	for len(body) > 0 && c.err == nil {
+	c := coder{decoding: true}
+	err = c.read(body, P(&p))
+	return p, err
+}
+
+// read decodes body into p, which is zero. It then returns to the enclosing payload, if any.
+func (c *coder) read(body []byte, p payload) error {
+	outer := *c
+	defer func() { *c = outer }()
+	for c.data = body; len(body) > 0 && c.err == nil; {
 		tag, n := binary.Uvarint(body)
 		if n <= 0 {
-			return p, fmt.Errorf("%w: tag", errMalformed)
+			return fmt.Errorf("%w: tag", errMalformed)
 		}
 		body = body[n:]
 		length, n := binary.Uvarint(body)
 		if n <= 0 || length > uint64(len(body)-n) {
-			return p, fmt.Errorf("%w: length of field %d", errMalformed, tag)
+			return fmt.Errorf("%w: length of field %d", errMalformed, tag)
 		}
 		c.tag, c.value, body = tag, body[n:n+int(length)], body[n+int(length):]
-		P(&p).fields(&c)
+		p.fields(c)
 	}
-	if c.err == nil && !P(&p).valid() {
-		return p, fmt.Errorf("%w: %T is incomplete or inconsistent", errMalformed, p)
+	if c.err == nil && !p.valid() {
+		return fmt.Errorf("%w: %T is incomplete or inconsistent", errMalformed, p)
 	}
-	return p, c.err
+	return c.err
 }
 
 func (c *coder) fail(problem string) {
@@ -150,8 +158,13 @@ func (c *coder) fail(problem string) {
 
 // verbatim keeps a payload's bytes in raw when decoding, and appends raw when encoding. It
 // reports whether it appended them, in which case the caller skips its fields.
+//
+// The payload must fit into a packet. Otherwise a forger could fill the memory with unknown
+// fields, and the forged payload would never reach the edge that can correct it.
 func (c *coder) verbatim(raw *[]byte) bool {
 	switch {
+	case c.decoding && headerLength+len(c.data) > maxPacket:
+		c.fail("begins a payload that does not fit into a packet")
 	case c.decoding && *raw == nil:
 		*raw = bytes.Clone(c.data)
 	case !c.decoding && *raw != nil:
@@ -167,7 +180,7 @@ func textField(c *coder, tag uint64, v *string, limit int) {
 	case !c.decoding && *v != "":
 		c.data = appendBytes(c.data, tag, []byte(*v))
 	case c.tag != tag:
-	case len(c.value) > limit || bytes.ContainsFunc(c.value, unprintable):
+	case len(c.value) > limit || slices.ContainsFunc(c.value, func(b byte) bool { return unprintable(rune(b)) }):
 		c.fail("is too long or not printable")
 	default:
 		*v = string(c.value)
@@ -226,9 +239,14 @@ func durationField(c *coder, tag uint64, v *time.Duration) {
 // nestedField is a payload inside another.
 func nestedField[T any, P payloadPointer[T]](c *coder, tag uint64, v P) {
 	if !c.decoding {
-		c.data = appendBytes(c.data, tag, encode(nil, v))
+		c.data = append(binary.AppendUvarint(c.data, tag), 0) // most lengths take one byte
+		start := len(c.data)
+		v.fields(c)
+		var length [binary.MaxVarintLen64]byte
+		c.data = slices.Replace(c.data, start-1, start, binary.AppendUvarint(length[:0], uint64(len(c.data)-start))...)
 	} else if c.tag == tag {
-		*v, c.err = decode[T, P](c.value)
+		*v = *new(T) // the last occurrence wins
+		c.err = c.read(c.value, v)
 	}
 }
 
@@ -243,8 +261,7 @@ func repeatedField[T any, P payloadPointer[T]](c *coder, tag uint64, list *[]T, 
 	case len(*list) == limit:
 		c.fail("occurs too often")
 	default:
-		var v T
-		v, c.err = decode[T, P](c.value)
-		*list = append(*list, v)
+		*list = append(*list, *new(T))
+		c.err = c.read(c.value, P(&(*list)[len(*list)-1]))
 	}
 }

@@ -361,3 +361,18 @@ func TestForgeriesAreCorrected(t *testing.T) {
 		})
 	}
 }
+
+// A status and a record are kept with their unknown fields. Padded to megabytes, they would fill
+// the memory, and their edge could not correct them because they do not fit into a packet.
+func TestPaddedMessagesAreRejected(t *testing.T) {
+	g, now := offline(t), time.Now()
+	pad := func(b []byte) []byte { return appendBytes(b, 99, make([]byte, maxPacket)) }
+	r := testRecord("u1", 1, federation.Unhealthy)
+	r.raw = pad(r.raw)
+	g.handleMessage(g.message(kindDelta, &delta{origin: testOrigin, record: r}), now)
+	g.handleMessage(pad(g.message(kindStatus, &statusMessage{origin: testOrigin, seq: 1 << 40})), now)
+	g.handleMessage(g.message(kindStatus, &statusMessage{origin: testOrigin, seq: 1}), now)
+	if p := g.peers["e1"]; p.status.seq != 1 || p.deviations.count != 0 || g.stats.Malformed.Load() != 2 {
+		t.Errorf("kept status %d and %d records, counted %d as malformed", p.status.seq, p.deviations.count, g.stats.Malformed.Load())
+	}
+}

@@ -381,7 +381,7 @@ func TestProbesWaitForFarEdges(t *testing.T) {
 	far.mu.Lock()
 	for _, e := range far.edges {
 		if e.Status != federation.EdgeAlive {
-			t.Errorf("notified of %s: %s", e.ID, e.Status)
+			t.Errorf("OnEdge got %s: %s", e.ID, e.Status)
 		}
 	}
 	far.mu.Unlock()

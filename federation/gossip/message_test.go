@@ -282,3 +282,20 @@ func testEdge() federation.Edge {
 			[]netip.Addr{netip.MustParseAddr("203.0.113.5"), netip.MustParseAddr("2001:db8::5")})},
 	}
 }
+
+// A set has up to maxRecords records, and is encoded with the lock held.
+func TestSetAllocations(t *testing.T) {
+	const records, growth = 1000, 100
+	s := set{origin: testOrigin, version: 1}
+	for range records {
+		s.records = append(s.records, testRecord("u1", 1, federation.Unhealthy))
+	}
+	var body []byte
+	if n := testing.AllocsPerRun(3, func() { body = encode(nil, &s) }); n > growth {
+		t.Errorf("%v allocations to encode %d records", n, records)
+	}
+	// Each record keeps its bytes, service, id and reason.
+	if n := testing.AllocsPerRun(3, func() { s, _ = decode[set](body) }); n > 4*records+growth || len(s.records) != records {
+		t.Errorf("%v allocations to decode %d records", n, len(s.records))
+	}
+}
