@@ -65,7 +65,7 @@ type OutlierDetection struct {
 	// FailurePercentageThreshold is the share of failed requests in the last minute. It
 	// catches failures that alternate with successes. Defaults to 15 (Envoy: 85).
 	FailurePercentageThreshold int
-	// FailurePercentageRequestVolume is how many requests that takes. Defaults to 50.
+	// FailurePercentageRequestVolume is the minimum of requests for that rule. Defaults to 50.
 	FailurePercentageRequestVolume int
 }
 
