@@ -86,7 +86,7 @@ func (c *Catalog) Replace(all []*Instance, revision int64) {
 	for name, instances := range listed {
 		p.replaceService(name, instances)
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // Apply applies a batch of watch events. It ignores a change that is not newer than the known
@@ -101,7 +101,7 @@ func (c *Catalog) Apply(changes []Change, revision int64) {
 		}
 	}
 	p.revision = max(p.revision, revision)
-	c.commit(p)
+	c.commit(&p)
 }
 
 // Anticipate shows an [InstanceUpdate] before the registry confirms it. i is the known
@@ -113,7 +113,7 @@ func (c *Catalog) Anticipate(i *Instance) {
 		(known.Draining != i.Draining || known.Failed != i.Failed || known.Weight != i.Weight) {
 		p.set(i)
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // ReplaceLocal replaces the instances of a source that only this edge uses, such as a DNS
@@ -134,7 +134,7 @@ func (c *Catalog) ReplaceLocal(source string, instances []*Instance) {
 	if len(keys) == 0 {
 		delete(c.local, source)
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // SetAddressPolicy replaces the address policy and applies it to all endpoints at once,
@@ -149,7 +149,7 @@ func (c *Catalog) SetAddressPolicy(policy *AddressPolicy) {
 			}
 		}
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // DenyAddress returns why an address in a zone is denied, or "". See [AddressPolicy.Deny].
@@ -208,7 +208,7 @@ func (c *Catalog) changeEdges(id string, edge *Edge) {
 			p.refold(key)
 		}
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // observes reports whether the edge would report unhealthy instances in its zone.
@@ -224,7 +224,7 @@ func (c *Catalog) ObserveHealth(now time.Time, records ...HealthRecord) {
 			p.refold(r.Subject)
 		}
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // keep stores a record and reports whether status or percent changed. The caller holds mu.
@@ -267,7 +267,7 @@ func (c *Catalog) dropRecords(drop func(HealthRecord) bool) {
 		}
 		p.refold(key)
 	}
-	c.commit(p)
+	c.commit(&p)
 }
 
 // Evidence returns the records on an instance, including this edge's own.

@@ -2,7 +2,6 @@ package federation
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,14 +18,11 @@ const Schema = 1
 // ErrSchema is wrapped by the error for a value of a newer schema.
 var ErrSchema = errors.New("value has a newer schema than this program reads")
 
-// storedInstance is the stored form of an instance.
+// storedInstance is the stored form of an instance, without the attribution.
 type storedInstance struct {
 	Schema int `json:"schema"`
-	*instanceFields
-	Stamp StoredStamp `json:"stamp"` // hides the instance's
+	*Instance
 }
-
-type instanceFields Instance
 
 // EncodeInstance returns the stored form: JSON with the schema version, the instance's fields
 // and its unknown fields. Revision and Fingerprint are not stored.
@@ -36,7 +32,10 @@ func EncodeInstance(i *Instance) ([]byte, error) { return EncodeAttributed(i, At
 func EncodeAttributed(i *Instance, by Attribution) ([]byte, error) {
 	plain := *i
 	plain.Revision = 0
-	data, err := marshal(storedInstance{Schema, (*instanceFields)(&plain), StoredStamp{i.Stamp, by}})
+	data, err := marshal(struct {
+		storedInstance
+		Stamp StoredStamp `json:"stamp"` // hides the instance's
+	}{storedInstance{Schema, &plain}, StoredStamp{i.Stamp, by}})
 	if err != nil {
 		return nil, fmt.Errorf("encode instance %s: %w", i.Key, err)
 	}
@@ -68,18 +67,17 @@ func marshal(value any) ([]byte, error) {
 // It checks the form, not the content: see [Instance.Validate].
 func DecodeInstance(data []byte) (*Instance, error) {
 	i := new(Instance)
-	stored := storedInstance{instanceFields: (*instanceFields)(i)}
-	// Nearly all values have no unknown field, and then one strict pass is enough.
-	strict := json.NewDecoder(bytes.NewReader(data))
-	strict.DisallowUnknownFields()
-	if strict.Decode(&stored) != nil || strict.InputOffset() != int64(len(data)) {
-		if err := cmp.Or(json.Unmarshal(data, &stored), json.Unmarshal(data, &i.Unknown)); err != nil {
-			return nil, fmt.Errorf("decode instance: %w", err)
-		}
+	stored := storedInstance{Instance: i}
+	err := json.Unmarshal(data, &stored)
+	if err == nil && !onlyKnownFields(data) {
+		err = json.Unmarshal(data, &i.Unknown)
 		maps.DeleteFunc(i.Unknown, func(name string, _ json.RawMessage) bool { return storedFields[strings.ToLower(name)] })
 		if len(i.Unknown) == 0 {
 			i.Unknown = nil
 		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("decode instance: %w", err)
 	}
 	if stored.Schema > Schema {
 		return nil, fmt.Errorf("decode instance: %w: %d, newest known %d", ErrSchema, stored.Schema, Schema)
@@ -87,17 +85,44 @@ func DecodeInstance(data []byte) (*Instance, error) {
 	if stored.Schema < 1 {
 		return nil, fmt.Errorf("decode instance: schema version %d", stored.Schema)
 	}
-	i.Stamp, i.Revision = stored.Stamp.Stamp, 0
+	i.Revision = 0
 	return i, nil
 }
 
-// storedFields are the JSON names of the stored form. They are in lower case, because
-// encoding/json ignores case.
+// onlyKnownFields reports whether all top-level names in valid JSON are storedFields. Unlike a
+// strict json.Decoder, it does not copy the value.
+func onlyKnownFields(data []byte) bool {
+	var lastString []byte
+	for i, depth := 0, 0; i < len(data); i++ {
+		switch data[i] {
+		case '{':
+			depth++
+		case '}':
+			depth--
+		case ':':
+			if depth == 1 && !storedFields[string(lastString)] {
+				return false
+			}
+		case '"':
+			start := i + 1
+			for i++; data[i] != '"'; i++ {
+				if data[i] == '\\' {
+					i++
+				}
+			}
+			lastString = data[start:i]
+		}
+	}
+	return true
+}
+
+// storedFields are the JSON names of the stored form, also in lower case because encoding/json
+// ignores case.
 var storedFields = func() map[string]bool {
 	names := make(map[string]bool)
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[storedInstance]()) {
 		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); !f.Anonymous && name != "-" {
-			names[strings.ToLower(name)] = true
+			names[name], names[strings.ToLower(name)] = true, true
 		}
 	}
 	return names

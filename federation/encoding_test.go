@@ -157,3 +157,11 @@ func TestValidateNamesEveryField(t *testing.T) {
 		t.Errorf("two bad fields reported as %v", errs)
 	}
 }
+
+// Older edges do not read the attribution, and all edges must see the same instances.
+func TestUnreadableAttributionIsIgnored(t *testing.T) {
+	i, err := federation.DecodeInstance([]byte(`{"schema":1,"stamp":{"lamport":9,"origin":"edge-1","author":{},"time":"noon"}}`))
+	if err != nil || i.Stamp != full().Stamp {
+		t.Errorf("got %+v, %v", i, err)
+	}
+}

@@ -2,7 +2,6 @@ package federation
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -26,10 +25,10 @@ type denial struct {
 }
 
 // begin locks the catalog and returns an empty patch. commit unlocks it.
-func (c *Catalog) begin() *patch {
+func (c *Catalog) begin() patch {
 	c.mu.Lock()
 	old := c.current.Load()
-	return &patch{catalog: c, old: old, revision: old.Revision, digest: old.Digest, edges: old.Edges}
+	return patch{catalog: c, old: old, revision: old.Revision, digest: old.Digest, edges: old.Edges}
 }
 
 // view returns a writable copy of a service's view.
@@ -108,10 +107,8 @@ func (p *patch) drop(key Key) {
 	}
 	v := p.view(key.Service)
 	n, _ := v.find(key.ID)
-	before := v.Endpoints[n]
+	p.discard(v, v.Endpoints[n])
 	v.Endpoints = slices.Delete(v.Endpoints, n, n+1)
-	p.gone = append(p.gone, before.Runtime)
-	p.account(v, before, nil)
 }
 
 // replaceService replaces all instances of a service that the patch has not changed yet.
@@ -126,17 +123,27 @@ func (p *patch) replaceService(name string, instances []*Instance) {
 	v := p.view(name)
 	previous := v.Endpoints
 	v.Endpoints = make([]*Endpoint, len(instances))
-	for n, i := range instances {
-		before := old.endpoint(i.ID)
+	for n, i := range instances { // merges two sorted lists
+		var before *Endpoint
+		for ; before == nil && len(previous) > 0 && previous[0].ID <= i.ID; previous = previous[1:] {
+			if previous[0].ID == i.ID {
+				before = previous[0]
+			} else {
+				p.discard(v, previous[0])
+			}
+		}
 		v.Endpoints[n] = p.endpoint(i, before)
 		p.account(v, before, v.Endpoints[n])
 	}
 	for _, e := range previous {
-		if v.endpoint(e.ID) == nil {
-			p.gone = append(p.gone, e.Runtime)
-			p.account(v, e, nil)
-		}
+		p.discard(v, e)
 	}
+}
+
+// discard accounts for a removed endpoint, and has commit close its runtime.
+func (p *patch) discard(v *ServiceView, e *Endpoint) {
+	p.gone = append(p.gone, e.Runtime)
+	p.account(v, e, nil)
 }
 
 // account updates the digest and the view's count when one endpoint replaces another. Either
@@ -158,8 +165,15 @@ func (p *patch) account(v *ServiceView, before, after *Endpoint) {
 
 // refold judges an instance's health again.
 func (p *patch) refold(key Key) {
-	if known := p.peek(key); known != nil && p.fold(known.Instance) != known.Health {
-		p.set(known.Instance)
+	known := p.peek(key)
+	if known == nil {
+		return
+	}
+	if health := p.fold(known.Instance); health != known.Health {
+		v := p.view(key.Service)
+		n, _ := v.find(key.ID)
+		v.Endpoints[n] = &Endpoint{Instance: known.Instance, Health: health, Runtime: known.Runtime}
+		p.account(v, known, v.Endpoints[n])
 	}
 }
 
@@ -175,5 +189,14 @@ func (p *patch) snapshot() (*Snapshot, []string) {
 	if len(p.views) > 0 {
 		next.replaceServices(p.views)
 	}
-	return &next, slices.Collect(maps.Keys(p.views))
+	return &next, keysOf(p.views)
+}
+
+// keysOf returns the keys of a map with at most one allocation.
+func keysOf[V any](m map[string]V) []string {
+	keys := make([]string, 0, len(m))
+	for key := range m {
+		keys = append(keys, key)
+	}
+	return keys
 }

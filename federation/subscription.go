@@ -1,7 +1,6 @@
 package federation
 
 import (
-	"maps"
 	"slices"
 	"sync"
 )
@@ -43,7 +42,7 @@ func (s *Subscription) C() <-chan struct{} { return s.wake }
 // is true, any service may have changed.
 func (s *Subscription) Take() (snap *Snapshot, changed []string, all bool) {
 	s.mu.Lock()
-	changed, all = slices.Collect(maps.Keys(s.changed)), s.all
+	changed, all = keysOf(s.changed), s.all
 	clear(s.changed)
 	s.all = false
 	s.mu.Unlock()

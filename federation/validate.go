@@ -2,7 +2,6 @@ package federation
 
 import (
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -146,7 +145,9 @@ func validateTags(wrong *FieldErrors, tags map[string]string) {
 		wrong.Add("tags", strconv.Itoa(size)+" bytes", "at most 4096 bytes in all names and values together")
 		return
 	}
-	for _, tag := range slices.Sorted(maps.Keys(tags)) {
+	names := keysOf(tags)
+	slices.Sort(names)
+	for _, tag := range names {
 		if !ValidName(tag) || len(tag) > MaxTagName {
 			wrong.Add("tags", "name "+Quote(tag), "1 to 64 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
 		}
@@ -157,7 +158,7 @@ func validateTags(wrong *FieldErrors, tags map[string]string) {
 }
 
 func printable(text string, spaces bool) bool {
-	return !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' || c == ' ' && !spaces })
+	return !slices.ContainsFunc([]byte(text), func(c byte) bool { return c < ' ' || c > '~' || c == ' ' && !spaces })
 }
 
 // parseAddress accepts an IP address without a scope zone and a port other than 0.
