@@ -22,16 +22,20 @@ import (
 //
 // A call costs etcd one scan of the keys and at most one read per change. An edge makes one call
 // at a time and then pauses for as long as the call took, so that readers cannot keep etcd busy.
-// History returns ErrUnavailable after twice Timing.Write.
+// The wait for its turn and the read may each take twice Timing.Write. After that History returns
+// ErrUnavailable. ctx ends only the wait.
 func (r *Registry) History(ctx context.Context, of federation.Key, limit int) (federation.InstanceHistory, error) {
-	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), 2*r.timing.Write)
-	defer cancel()
-	if !wait.For(ctx, r.historyTurn.C) {
-		return federation.InstanceHistory{}, unavailable(ctx, "wait for other readers of the history", ctx.Err())
+	waiting, stopWaiting := context.WithTimeout(ctx, 2*r.timing.Write)
+	defer stopWaiting()
+	if !wait.For(waiting, r.historyTurn.C) {
+		return federation.InstanceHistory{}, unavailable(ctx, "wait for other readers of the history", waiting.Err())
 	}
 	start := time.Now()
 	defer func() { r.historyTurn.Reset(min(time.Since(start), r.timing.Write)) }()
-	history, err := r.readHistory(ctx, of, limit)
+	// etcd may continue a cancelled scan, so the turn lasts until it has answered.
+	reading, cancel := context.WithTimeout(clientv3.WithRequireLeader(context.WithoutCancel(ctx)), 2*r.timing.Write)
+	defer cancel()
+	history, err := r.readHistory(reading, of, limit)
 	if err != nil {
 		return federation.InstanceHistory{}, unavailable(ctx, "read the history from etcd", err)
 	}

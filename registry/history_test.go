@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -189,5 +190,27 @@ func TestHistoryOfHostileValues(t *testing.T) {
 				t.Errorf("%s: %s", c.ID, federation.Quote(got))
 			}
 		}
+	}
+}
+
+// hookedKV calls a function before each read.
+type hookedKV struct {
+	clientv3.KV
+	beforeGet func()
+}
+
+func (kv hookedKV) Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	kv.beforeGet()
+	return kv.KV.Get(ctx, key, opts...)
+}
+
+// Otherwise a client that hangs up could start any number of concurrent scans in etcd.
+func TestHistoryWaitsForEtcdAfterItsCallerHasLeft(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	a := newRig(t).node("a", "az1", "east", func(o *Options) { o.Client.KV = hookedKV{o.Client.KV, cancel} })
+	if _, err := a.History(ctx, federation.Key{}, 1); err != nil {
+		t.Error(err)
 	}
 }
