@@ -51,8 +51,8 @@ func (q question) recordType() uint16 {
 // another error if the server has no usable answer.
 func (q question) parse(message []byte, id uint16) (reply, error) {
 	var m dns.Msg
-	// Unpack keeps the records before a malformed one. A section is usable if it has as many as
-	// the header announces.
+	// Unpack keeps the sections before a malformed one. A section is usable if it has as many
+	// records as the header announces.
 	_ = m.Unpack(message)
 	announced := func(offset int) int { return int(binary.BigEndian.Uint16(message[offset:])) }
 	const answerCount, authorityCount = 6, 8 // RFC 1035, section 4.1.1
@@ -99,6 +99,9 @@ func (q question) follow(records []dns.RR) (reply, error) {
 			header := record.Header()
 			if header.Class != dns.ClassINET || !strings.EqualFold(header.Name, name) {
 				continue
+			}
+			if header.Rdlength == 0 { // Unpack allows that, for dynamic updates
+				return reply{}, errMalformed
 			}
 			var ip net.IP
 			switch record := record.(type) {

@@ -447,3 +447,24 @@ func TestIncompleteAnswerIsAnError(t *testing.T) {
 		}
 	}
 }
+
+// A record without data must not count as a missing name, which would remove the addresses.
+func TestEmptyRecordIsAnError(t *testing.T) {
+	name := dnsmessage.MustNewName("api.example.")
+	for _, kind := range []dnsmessage.Type{dnsmessage.TypeA, dnsmessage.TypeCNAME} {
+		m := dnsmessage.Message{
+			Header:    dnsmessage.Header{ID: 7, Response: true, RecursionAvailable: true},
+			Questions: []dnsmessage.Question{{Name: name, Type: dnsmessage.TypeA, Class: dnsmessage.ClassINET}},
+			Answers: []dnsmessage.Resource{{
+				Header: dnsmessage.ResourceHeader{Name: name, Class: dnsmessage.ClassINET}, Body: &dnsmessage.UnknownResource{Type: kind},
+			}},
+		}
+		packed, err := m.Pack()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r, err := (question{"api.example.", ipv4}).parse(packed, 7); err == nil {
+			t.Errorf("%s: %+v", kind, r)
+		}
+	}
+}
