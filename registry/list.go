@@ -139,7 +139,7 @@ func (n intern) instance(i *federation.Instance) {
 }
 
 // accept replaces the view and the sink's content with a listing, and emits the differences as
-// events. rolledBack says that the watch has found that etcd lost writes.
+// events. rolledBack is set if the watch has found that etcd lost writes.
 func (r *Registry) accept(l *listing, rolledBack bool) {
 	r.names = l.names
 	now := time.Now()

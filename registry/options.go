@@ -93,8 +93,8 @@ type Timing struct {
 	// Progress is how often etcd is asked for its revision. After three intervals without an answer the
 	// view is stale. Defaults to 1 s.
 	Progress time.Duration
-	// AdoptGrace is how long an edge must be gone before the sweep adopts its instances. Defaults to 1
-	// s, which is longer than a restart.
+	// AdoptGrace is how long an edge must be gone before the sweep adopts its instances. Defaults to
+	// 1 s, which is longer than a restart.
 	AdoptGrace time.Duration
 	// AdoptTier is how long edges of the region leave an instance to a living edge of its zone. After
 	// twice as long it is marked as orphaned. Defaults to 3 s.

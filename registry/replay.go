@@ -19,7 +19,7 @@ func (r *Registry) enqueue(key federation.Key, action string, opts PutOptions, c
 		case i == nil, !i.OrphanedAt.IsZero():
 			return record{}, cause
 		case i.Owner != r.self:
-			return record{}, fmt.Errorf("%w: while etcd does not answer, only edge %s can queue this, which owns the instance", cause, i.Owner)
+			return record{}, fmt.Errorf("%w: while etcd does not answer, only edge %s can queue this, because it owns the instance", cause, i.Owner)
 		}
 		known, behind := record{instance: i}, r.pending.newest(key)
 		if behind != nil {

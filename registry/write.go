@@ -19,6 +19,7 @@ import (
 // maxAttempts limits the compare-and-swap attempts of one write.
 const maxAttempts = 16
 
+// maxAuthorBytes limits the author that is stored with a write.
 const maxAuthorBytes = 256
 
 // write is one write of one key.

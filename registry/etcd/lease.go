@@ -62,7 +62,7 @@ func (l *Lease) Wait(ctx context.Context) error {
 func (l *Lease) Recheck() { wait.Wake(l.recheck) }
 
 // SharedLease is one lease for many keys, since a lease for each would double the writes. A key
-// that is put on it lives for TTL, or up to a tenth longer.
+// that is put on it lives for at least TTL, and up to a tenth longer.
 type SharedLease struct {
 	Client *clientv3.Client
 	TTL    time.Duration
