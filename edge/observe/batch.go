@@ -1,6 +1,10 @@
 package observe
 
-import "github.com/grayfed/grayfed/edge/exchange"
+import (
+	"slices"
+
+	"github.com/grayfed/grayfed/edge/exchange"
+)
 
 // batch holds queued records and the memory of their strings, which is reused.
 type batch struct {
@@ -17,7 +21,10 @@ const (
 	keepLines = 4 * wakeAt
 )
 
-// textSize returns how many bytes the record's strings have.
+// textSize returns how many bytes the record's strings have. Inlined, its frame would add
+// to that of add, and double the stack that an idle connection keeps.
+//
+//go:noinline
 func (r *Record) textSize() int {
 	n := 0
 	for _, s := range r.texts() {
@@ -33,8 +40,10 @@ func (b *batch) add(r *Record, size int) {
 		b.text = make([]byte, 0, max(2*cap(b.text), size, minBlock))
 	}
 	b.size += size
-	b.records = append(b.records, *r)
-	kept := &b.records[len(b.records)-1]
+	n := len(b.records)
+	b.records = slices.Grow(b.records, 1)[:n+1] // append would copy the record to the stack first
+	kept := &b.records[n]
+	*kept = *r
 	for _, s := range kept.texts() {
 		if *s == "" {
 			continue
