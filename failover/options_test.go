@@ -12,7 +12,10 @@ import (
 func withDefaults(o failover.Options) failover.Options {
 	d := config.DefaultFailover()
 	o.Weight, o.Hold, o.StepInterval = cmp.Or(o.Weight, d.Weight), cmp.Or(o.Hold, d.Hold), cmp.Or(o.StepInterval, d.StepInterval)
-	o.CheckInterval, o.ConsecutiveChecks, o.Steps = d.CheckInterval, d.ConsecutiveChecks, d.Steps
+	o.CheckInterval, o.ConsecutiveChecks = cmp.Or(o.CheckInterval, d.CheckInterval), cmp.Or(o.ConsecutiveChecks, d.ConsecutiveChecks)
+	if o.Steps == nil {
+		o.Steps = d.Steps
+	}
 	return o
 }
 
