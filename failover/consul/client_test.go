@@ -159,7 +159,7 @@ func TestHostileAgent(t *testing.T) {
 		}, agent)
 		until(t, "both are told", func() bool {
 			s := a.Status().Error
-			return strings.Contains(s, "too large") && strings.Contains(s, "307")
+			return strings.Contains(s, "the response is larger than 4 MiB") && strings.Contains(s, "307")
 		})
 		if a.Status().Registered || a.Status().Leader {
 			t.Errorf("status is %+v", a.Status())

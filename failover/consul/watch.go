@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/hashicorp/consul/api"
@@ -70,6 +71,9 @@ func (p *Publisher) query(ctx context.Context, index uint64) ([]serviceHealth, u
 	}
 	var found []serviceHealth
 	meta, err := p.client.Raw().Query("/v1/health/service/"+p.opts.Service, &found, options.WithContext(ctx))
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok { // its text blames the request
+		err = fmt.Errorf("the response is larger than %d MiB", maxResponseBytes>>20)
+	}
 	if err == nil && !meta.KnownLeader {
 		err = errNoLeader
 	}
