@@ -254,6 +254,6 @@ func (e *Edge) notReady() error {
 	case <-e.hasView:
 		return nil
 	default:
-		return errors.New("no full snapshot of the registry yet: etcd has not answered and no earlier one is kept")
+		return errors.New("no full snapshot of the registry yet: etcd has not answered and none is cached")
 	}
 }

@@ -87,8 +87,8 @@ func gatewayConfig(docs *config.Documents) gateway.Config {
 	return c
 }
 
-// federationName returns what tells a federation from others in CDN-Loop: a token made of the
-// prefix of its keys, such as "grayfed" of "/grayfed/"; "" if nothing is left of it.
+// federationName returns the token that identifies a federation in CDN-Loop. It is derived from
+// the etcd prefix, such as "grayfed" from "/grayfed/", and may be empty.
 func federationName(prefix string) string {
 	return strings.Map(func(c rune) rune {
 		if 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' {

@@ -59,7 +59,7 @@ func (e *Edge) drain(ended <-chan error, listeners int) error {
 	})
 	defer limit.Stop()
 	e.log.Info("edge accepts no more connections and lets requests end", "edge", e.self.ID,
-		"requests", e.requests(), "at_most", e.bootstrap.Shutdown.DrainTimeout.String())
+		"requests", e.requests(), "drain_timeout", e.bootstrap.Shutdown.DrainTimeout.String())
 	codecs := []drainer{e.data.codec1, e.data.codec2}
 	for _, codec := range e.data.redirects {
 		codecs = append(codecs, codec)

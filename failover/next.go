@@ -34,7 +34,7 @@ type Decision struct {
 	Weight    int                   // 1 to MaxWeight; while out of service, the weight it will start with
 	Reason    string                // constant text for operators
 	// NotArmed says why a standby could not take over if all primaries died now. It is empty if the
-	// standby could or has, and for a primary.
+	// standby is armed or in service, and for a primary.
 	NotArmed string
 }
 

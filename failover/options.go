@@ -1,8 +1,6 @@
 package failover
 
-import (
-	"time"
-)
+import "time"
 
 // Options are the failover settings of one edge. Package config has their defaults and ranges.
 type Options struct {

@@ -200,7 +200,7 @@ func decodeEntry(service string, f *serviceHealth) (failover.ConsulEntry, error)
 		return failover.ConsulEntry{}, err
 	}
 	if s.ID != serviceID(service, r.Edge) {
-		return failover.ConsulEntry{}, fmt.Errorf("edge %s is not the one of service %s", r.Edge, federation.Quote(s.ID))
+		return failover.ConsulEntry{}, fmt.Errorf("edge %s does not match the service id %s", r.Edge, federation.Quote(s.ID))
 	}
 	applyChecks(&r, s.ID, f.Checks)
 	return r, nil

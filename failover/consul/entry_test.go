@@ -124,7 +124,7 @@ func TestDecodeRefuses(t *testing.T) {
 		"port is 0":                 func(f *serviceHealth) { f.Service.Port = 0 },
 		"port is 65536":             func(f *serviceHealth) { f.Service.Port = 65536 },
 		"port is -1":                func(f *serviceHealth) { f.Service.Port = -1 },
-		"edge bad is not the one of service": func(f *serviceHealth) {
+		"edge bad does not match the service id": func(f *serviceHealth) {
 			f.Service.ID = defaultService + "-good" // whose entry it would be
 		},
 	} {

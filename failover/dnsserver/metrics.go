@@ -93,7 +93,7 @@ func (m *metrics) collect(ch chan<- prometheus.Metric) {
 		counter("grayfed_dns_server_drops_total", "DNS messages and connections that got no answer, by reason.",
 			prometheus.Labels{"reason": dropLabels[d]}, &m.drops[d])
 	}
-	counter("grayfed_dns_server_truncated_total", "DNS answers by UDP that did not fit.", nil, &m.truncated)
+	counter("grayfed_dns_server_truncated_total", "DNS answers that were truncated to fit into a UDP packet.", nil, &m.truncated)
 	gauge("grayfed_dns_server_entries", "Edges that DNS answers with.", &m.entries)
 	gauge("grayfed_dns_server_connections", "Open connections of DNS clients.", &m.open)
 }
