@@ -173,8 +173,8 @@ func (l *Lab) Run(ctx context.Context) (err error) {
 	limit := readyTimeout
 	if l.opts.Namespaces {
 		limit = readyTimeoutNamespaces
-		stop, err := l.openNetwork(ctx)
-		if err != nil {
+		var stop func() error
+		if stop, err = l.openNetwork(ctx); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, stop()) }()

@@ -468,3 +468,26 @@ func TestLabsLiveSideBySide(t *testing.T) {
 		}
 	}
 }
+
+// writerFunc calls a function for every write.
+type writerFunc func()
+
+func (f writerFunc) Write(data []byte) (int, error) {
+	f()
+	return len(data), nil
+}
+
+func TestRunReportsNetworkErrors(t *testing.T) {
+	failure := errors.New("the relay failed")
+	var l *Lab
+	// The parts print their arguments and exit, which ends the lab.
+	l, err := New(Options{Binary: "/bin/echo", Consul: "/bin/echo", Namespaces: true, Output: writerFunc(func() {
+		if l.network != nil {
+			l.network.relay.fail(failure)
+		}
+	})})
+	done(t, err)
+	if err := l.Run(t.Context()); !errors.Is(err, failure) {
+		t.Errorf("Run returned %v, want the relay's error too", err)
+	}
+}
