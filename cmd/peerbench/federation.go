@@ -86,7 +86,7 @@ func (b *bench) startEdge(g *group, e *edge) (err error) {
 	if e.api, err = api.NewClient(api.ClientOptions{URL: "http://" + e.Admin}); err != nil {
 		return err
 	}
-	e.process, err = g.start(e.Zone+"-edge", b.programs[peerGrayfed], "edge", "-c", g.path(e.Zone+".yaml"))
+	e.process, err = g.startLimited(b.Workers, e.Zone+"-edge", b.programs[peerGrayfed], "edge", "-c", g.path(e.Zone+".yaml"))
 	return err
 }
 

@@ -34,7 +34,6 @@ var configs embed.FS
 // group owns the processes of one measurement and the folder with their files.
 type group struct {
 	dir       string
-	env       []string
 	processes []*process
 }
 
@@ -45,9 +44,7 @@ func (b *bench) inGroup(measure func(*group) error) error {
 	if err != nil {
 		return err
 	}
-	g := &group{dir: dir, env: []string{
-		"GOMAXPROCS=" + strconv.Itoa(b.Workers), "LC_ALL=C", "HOME=" + dir, "XDG_DATA_HOME=" + dir, "XDG_CONFIG_HOME=" + dir,
-	}}
+	g := &group{dir: dir}
 	defer g.stop()
 	if err = measure(g); err != nil {
 		return err
@@ -95,13 +92,22 @@ type process struct {
 
 // start runs a program in the group's folder.
 func (g *group) start(name, program string, args ...string) (*process, error) {
+	return g.startLimited(0, name, program, args...)
+}
+
+// startLimited is like start, but limits a Go program to the given number of processors,
+// unless that is 0. Only proxies are limited, so that etcd does not become the bottleneck.
+func (g *group) startLimited(workers int, name, program string, args ...string) (*process, error) {
 	log, err := os.CreateTemp(g.dir, name+"-*.log")
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close() // the child has its own copy
 	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Env = g.dir, append(os.Environ(), g.env...)
+	cmd.Dir, cmd.Env = g.dir, append(os.Environ(), "LC_ALL=C", "HOME="+g.dir, "XDG_DATA_HOME="+g.dir, "XDG_CONFIG_HOME="+g.dir)
+	if workers > 0 {
+		cmd.Env = append(cmd.Env, "GOMAXPROCS="+strconv.Itoa(workers))
+	}
 	cmd.Stdout, cmd.Stderr = log, log
 	// Not SIGKILL: nginx's master must stop its workers. Linux sends the signal when the
 	// parent thread exits, which in Go only threads locked to a goroutine do early.

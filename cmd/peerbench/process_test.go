@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"testing"
 )
 
@@ -36,4 +37,21 @@ func TestExitsAreReported(t *testing.T) {
 	wantError(t, err, "exit status 3")
 	_, err = b.root.start("absent", b.root.path("absent"))
 	wantError(t, err, "start absent")
+}
+
+func TestWorkersLimitOnlyTheProxies(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "")
+	b := testBench(t, "-workers 1")
+	must(t, b.inGroup(func(g *group) error {
+		etcd, edges, err := b.startFederation(t.Context(), g, threeZones[:1], setup{routes: oneRoute})
+		must(t, err)
+		peer, err := b.startProxy(t.Context(), g, defaultSetup(peerGo, protocol{}))
+		must(t, err)
+		for p, want := range map[*process]bool{etcd: false, edges[0].process: true, peer.process: true} {
+			if got := slices.Contains(p.cmd.Env, "GOMAXPROCS=1"); got != want {
+				t.Errorf("%s is limited: %t, want %t", p.name, got, want)
+			}
+		}
+		return nil
+	}))
 }

@@ -92,7 +92,7 @@ func (b *bench) startPeer(g *group, s setup) (proxy, error) {
 			return proxy{}, err
 		}
 	}
-	p, err := g.start(s.peer, program, args...)
+	p, err := g.startLimited(b.Workers, s.peer, program, args...)
 	return proxy{p, j.target, g.path("access.log")}, err
 }
 
