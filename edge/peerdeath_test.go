@@ -213,8 +213,8 @@ func TestEdgesDieUnderLoad(t *testing.T) {
 	az1.sends("az2-one", 200)
 	az1.sends("az2-two", 200)
 	children["az2-one"].signal(syscall.SIGSTOP)
-	eventually(t, "what waits at the frozen edge is moved", func() error {
-		if az1.through("az2-one", "moved") == "" {
+	eventually(t, "what waits at the frozen edge is rerouted", func() error {
+		if az1.through("az2-one", "rerouted") == "" {
 			return errors.New("nothing is")
 		}
 		return nil
