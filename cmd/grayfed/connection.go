@@ -132,7 +132,7 @@ func (c *credentials) advise(err error) error {
 	case problem.Status == http.StatusUnauthorized:
 		return fmt.Errorf("%w; check the token in %s", err, c.tokenFile)
 	case problem.Status == http.StatusNotFound && problem.Type == api.ProblemBlank:
-		return fmt.Errorf("%w; is this the edge's admin.address, and not its data port?", err)
+		return fmt.Errorf("%w; either this is not the edge's admin.address, or the edge is older than this command", err)
 	}
 	return err
 }

@@ -60,6 +60,9 @@ func explainTable(request api.ExplainRequest, e *api.Explanation) string {
 	upstream := e.UpstreamPath
 	if upstream != "" && e.UpstreamHost != "" {
 		upstream += " with Host " + e.UpstreamHost
+		if request.Host == "" && e.Endpoint != nil && e.UpstreamHost == e.Endpoint.Address {
+			upstream += " (for a request without a Host; set one with --host)"
+		}
 	}
 	// field prints a line for each value, the first with the name.
 	field := func(name string, values ...string) {

@@ -72,5 +72,5 @@ func historyTable(history *federation.InstanceHistory) string {
 	if history.More {
 		notes += "There are older changes: raise --limit, or name a service or an instance.\n"
 	}
-	return formatTable([]string{"REVISION", "TIME", "INSTANCE", "ACTION", "AUTHOR", "EDGE", "VERSION", "ADDRESS"}, rows, "No changes.") + notes
+	return formatTable([]string{"REVISION", "TIME", "INSTANCE", "ACTION", "AUTHOR", "EDGE", "VERSION", "ADDRESS"}, rows, "No matching instance. The argument is SERVICE or SERVICE/ID.") + notes
 }

@@ -107,6 +107,10 @@ func (v *validation) text() string {
 		fmt.Fprintln(&text, "warning:", w)
 	}
 	for _, r := range v.Rewrites {
+		if r.Path == r.Upstream {
+			fmt.Fprintf(&text, "route %s: the rewrite leaves %s unchanged\n", r.Route, r.Path)
+			continue
+		}
 		fmt.Fprintf(&text, "route %s: %s is rewritten to %s\n", r.Route, r.Path, r.Upstream)
 	}
 	summary := count(len(v.Problems), "problem") + " in " + count(len(wrong), "file")

@@ -50,7 +50,7 @@ func (o *object) checkOldName(name string) {
 		e.value, o.entries[name] = value, e
 		return
 	}
-	o.rejectName(old, old+", the old name of "+name, allowed)
+	o.rejectName(old, old+", which was renamed", allowed)
 }
 
 // parseProbe is parseWord for the key probe, whose value tcp used to be connect.

@@ -14,7 +14,7 @@ var (
 	_ filter.ResponseFilter = (*Limiter)(nil)
 )
 
-var replyLimited = &filter.LocalReply{Status: 429, Reason: "rate-limited", Detail: "the rate limit of the route is reached"}
+var replyLimited = &filter.LocalReply{Status: 429, Reason: "rate-limited", Detail: "the rate limit of the route is reached (rate_limit)"}
 
 // remaining is a request's value of X-RateLimit-Remaining.
 type remaining string

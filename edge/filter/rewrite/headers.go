@@ -22,7 +22,7 @@ type change struct {
 // only because nothing but the edge sets them.
 var (
 	hopFields = [...]string{
-		"connection", "content-length", "expect", "host", "http2-settings", "keep-alive", "proxy-authenticate",
+		"connection", "content-length", "expect", "http2-settings", "keep-alive", "proxy-authenticate",
 		"proxy-authentication-info", "proxy-authorization", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
 	}
 	ownFields = [...]string{
@@ -78,6 +78,8 @@ func allowedInstead(name string) string {
 	switch {
 	case !codec.IsToken(name) || len(name) > MaxNameLength:
 		return fmt.Sprintf("a field's name: 1 to %d letters, digits, or any of !#$%%&'*+-.^_`|~", MaxNameLength)
+	case resembles("host"):
+		return "other fields; rewrite.host changes the host"
 	case slices.ContainsFunc(hopFields[:], resembles):
 		return "no field that frames a message or belongs to one connection"
 	case slices.ContainsFunc(ownFields[:], resembles):

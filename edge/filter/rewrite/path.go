@@ -99,7 +99,7 @@ func (w *rewriter) compileRegex(wrong *problems, r *Replacement) {
 	}
 	if text := string(w.to.append(nil, func(int) string { return "x" })); !strings.HasPrefix(r.To, "/") || !isNormal(text) {
 		wrong.add(field, federation.Quote(r.To),
-			"a path beginning with /, with no query, no dot segments, no repeated slashes, percent-encoded where needed")
+			"a path beginning with /, with captures as $1, no query, no dot segments, no repeated slashes, percent-encoded where needed")
 	}
 }
 

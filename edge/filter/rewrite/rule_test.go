@@ -94,7 +94,7 @@ func TestValidate(t *testing.T) {
 		"unknown in an answer":    {answer("X-A", "${status}"), "response_headers.add.X-A", "instance and instance_zone"},
 		"a framing field":         {set("Transfer-Encoding", "chunked"), "request_headers.set.Transfer-Encoding", "frames a message"},
 		"one that looks like it":  {set("content_length", "0"), "request_headers.set.content_length", "frames a message"},
-		"the host":                {set("Host", "a"), "request_headers.set.Host", "frames a message"},
+		"the host":                {set("Host", "a"), "request_headers.set.Host", "rewrite.host"},
 		"connection":              {Rule{Request: Headers{Remove: []string{"X-A", "Connection"}}}, "request_headers.remove[1]", "belongs to one connection"},
 		"te of an answer":         {answer("TE", "a"), "response_headers.add.TE", "belongs to one connection"},
 		"whom it comes from":      {set("X-Forwarded-For", "10.0.0.1"), "request_headers.set.X-Forwarded-For", "itself sets"},
