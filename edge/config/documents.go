@@ -187,7 +187,8 @@ func (b *setBuilder) readSpecs(kind Kind, read func(*document)) {
 		if b.onRead != nil {
 			b.onRead(doc)
 		}
-		b.pending[kind][i] = nil // the keys take far more memory than the result
+		// Keys and nodes take far more memory than the result. Only the name is needed later.
+		b.pending[kind][i], doc.root.d.nodes, doc.root.d.rejected = nil, nil, nil
 	}
 }
 

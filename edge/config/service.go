@@ -39,7 +39,9 @@ func (b *setBuilder) readService(doc *document) {
 	s.policy.decodeBalance(o)
 	o.section("limits", "How many concurrent requests this edge sends to the service.", s.policy.decodeLimits)
 	s.policy.decodeBreaker(o)
-	s.timeouts = o.timeouts(&s.policy.Timeouts)
+	if timeouts := o.timeouts(&s.policy.Timeouts); timeouts.node != nil {
+		s.timeouts = timeouts
+	}
 	o.planned("health", "tls", "outlier_detection", "auth", "slow_start")
 	if b.names[doc.Ref] == doc.nameKey { // not a duplicate
 		b.services[s.Name], b.set.Policies[s.Name] = s, s.policy
