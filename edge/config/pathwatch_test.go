@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -183,5 +184,24 @@ func TestSubfoldersAreWarnedOf(t *testing.T) {
 	s.poll(true, 3)
 	if warnings != nil {
 		t.Errorf("the subfolder is gone: %v", warnings)
+	}
+}
+
+// An edge reads its documents before it watches them. Only a change since then is parsed.
+func TestKnownDocumentsAreNotParsedAgain(t *testing.T) {
+	const first, second = `[{id: a, path: /a, upstream: "http://a.test"}]`, `[{id: a, path: /b, upstream: "http://a.test"}]`
+	for text, want := range map[string][]string{first: nil, second: {"/b"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newStepper(t, first)
+			source := NewPathSource(s.file, time.Second)
+			source.Known, _ = ReadDocuments(s.file)
+			s.write(text)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			_ = source.Watch(ctx, s.watch.deliver)
+			if !slices.Equal(s.delivered, want) {
+				t.Errorf("delivered %q, want %q", s.delivered, want)
+			}
+		})
 	}
 }

@@ -27,6 +27,10 @@ const (
 // switched links. It reads one consistent state: files that change meanwhile are read again.
 // Subfolders are not read, and cause a warning if they contain documents.
 type PathSource struct {
+	// Known may be set before Watch to documents that the caller has already read from the
+	// path. Watch then need not parse and deliver the same files again.
+	Known *Documents
+
 	path     string
 	interval time.Duration
 
@@ -45,7 +49,12 @@ func NewPathSource(path string, interval time.Duration) *PathSource {
 //   - a valid set, if its Hash or Warnings differ from the previous set or it follows an error;
 //   - an error, once for each distinct one. The previous set should stay active.
 func (s *PathSource) Watch(ctx context.Context, deliver func(*Documents, error)) error {
-	s.setWatch(&pathWatch{path: s.path, read: readAll, deliver: deliver})
+	w := &pathWatch{path: s.path, read: readAll, deliver: deliver}
+	if s.Known != nil && len(s.Known.Warnings) == 0 { // warnings also depend on the folder
+		w.content = s.Known.Files
+	}
+	s.Known = nil // a later set may replace it
+	s.setWatch(w)
 	defer s.setWatch(nil)
 	timer := time.NewTimer(0)
 	defer timer.Stop()

@@ -76,6 +76,7 @@ func New(opts Options) (*Reloader, error) {
 	r.documents.Store(&Documents{})
 	problem := r.apply(config.ReadDocuments(b.Documents))
 	if problem == nil {
+		r.Source.Known = r.Documents().Documents
 		return r, nil
 	}
 	last, err := config.ReadLastGood(r.lastGoodPath)
