@@ -112,7 +112,11 @@ func start(t *testing.T, config *v1.ConfigFile, root string, o options) *contain
 		t.Fatalf("user %q: %v", config.Config.User, err)
 	}
 	type object = map[string]any
-	mounts := []object{{"destination": "/proc", "type": "proc", "source": "proc"}}
+	mounts := []object{
+		{"destination": "/proc", "type": "proc", "source": "proc"},
+		// Containers share their root. Without a /dev each, they race to create its files.
+		{"destination": "/dev", "type": "tmpfs", "source": "tmpfs", "options": []string{"mode=755"}},
+	}
 	for path, source := range o.mounts {
 		mounts = append(mounts, object{"destination": path, "source": source, "options": []string{"rbind", "ro"}})
 	}
