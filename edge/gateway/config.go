@@ -13,7 +13,9 @@ import (
 
 // Config is a complete set of routes, services and releases.
 type Config struct {
-	Routes   []Route
+	Routes []Route
+	// Table may be the table of Routes, with the same indexes. If it is nil, SetConfig builds it.
+	Table    *route.Table
 	Services []*federation.Service
 	Releases []*federation.Release
 	// Policies are by service name. A service without an entry has the zero value.
@@ -29,10 +31,9 @@ type Route struct {
 
 // routing is a compiled configuration. It is immutable.
 type routing struct {
-	table    *route.Table
-	matchers []route.Route        // by the table's index
-	routes   []compiledRoute      // by the table's index
-	series   map[string]seriesSet // by route id, including peer routes and none
+	table  *route.Table
+	routes []compiledRoute      // by the table's index
+	series map[string]seriesSet // by route id, including peer routes and none
 }
 
 // compiledRoute is what requests need of a route. Among thousands of routes it is rarely in
@@ -68,7 +69,7 @@ func (s seriesSet) of(subset string) *observe.RequestSeries {
 func (g *Gateway) SetConfig(c Config) error {
 	g.configMu.Lock()
 	defer g.configMu.Unlock()
-	next, err := g.compile(c.Routes, g.routing.Load())
+	next, err := g.compile(&c, g.routing.Load())
 	if err != nil {
 		return err
 	}
@@ -86,24 +87,32 @@ func (g *Gateway) SetConfig(c Config) error {
 	return nil
 }
 
-func (g *Gateway) compile(routes []Route, old *routing) (_ *routing, err error) {
+func (g *Gateway) compile(c *Config, old *routing) (_ *routing, err error) {
 	previous := make(map[string]*filter.Chain)
 	for i := range old.routes {
-		previous[old.routes[i].forward.ID] = old.routes[i].filters
+		if r := &old.routes[i]; r.filters != nil {
+			previous[r.forward.ID] = r.filters
+		}
 	}
-	next := &routing{matchers: make([]route.Route, len(routes)), routes: make([]compiledRoute, len(routes))}
-	for i, r := range routes {
+	next := &routing{table: c.Table, routes: make([]compiledRoute, len(c.Routes))}
+	for i := range c.Routes {
+		r := &c.Routes[i]
 		filters, err := filter.Compile(r.Filters, filter.Route{ID: r.ID, Service: r.Service, Edge: g.opts.Edge, Zone: g.opts.Zone}, previous[r.ID])
 		if err != nil {
 			return nil, fmt.Errorf("route %q: %w", r.ID, err)
 		}
-		next.matchers[i] = r.Route
 		next.routes[i] = compiledRoute{
 			filters: filters, tags: r.Tags, explain: r.Explain,
 			forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding},
 		}
 	}
-	next.table, err = route.NewTable(next.matchers)
+	if next.table == nil {
+		matchers := make([]route.Route, len(c.Routes))
+		for i := range c.Routes {
+			matchers[i] = c.Routes[i].Route
+		}
+		next.table, err = route.NewTable(matchers)
+	}
 	return next, err
 }
 
@@ -121,7 +130,8 @@ func (g *Gateway) addSeries(r *routing, releases []*federation.Release) {
 	}
 	add(none, []string{none})
 	subsets := make(map[string][]string)
-	for i, m := range r.matchers {
+	for i := range r.routes {
+		m := &r.routes[i].forward
 		if subsets[m.Service] == nil {
 			subsets[m.Service] = subsetsOf(m.Service, releases)
 			if g.opts.Peers {

@@ -56,7 +56,7 @@ func (g *Gateway) Explain(q Query) (e Explanation) {
 	r.DryRun = true
 	r.reply = r.admit()
 	matched, _, _ := r.routing.table.Match(&r.match)
-	e.NearMisses = r.routing.table.NearMisses(&r.match, matched, func(i int) *route.Route { return &r.routing.matchers[i] })
+	e.NearMisses = r.routing.table.NearMisses(&r.match, matched)
 	if r.reply == nil {
 		r.reply = r.decide()
 	}

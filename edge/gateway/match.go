@@ -34,7 +34,7 @@ func (r *activeRequest) matchRoute() *filter.LocalReply {
 	case route.Matched:
 		// Only a route that exists for preflights may grant the requests of another.
 		if announcedRoute && r.routing.routes[index].filters.AnswersPreflights() &&
-			!slices.Equal(r.routing.matchers[index].Methods, []string{http.MethodOptions}) {
+			!slices.Equal(table.Route(index).Methods, []string{http.MethodOptions}) {
 			return replyNoCORS
 		}
 		r.setRoute(index)

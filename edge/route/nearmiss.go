@@ -47,9 +47,9 @@ type nearSearch struct {
 
 // NearMisses returns the routes that nearly match a request, nearest first. taken is the index
 // of the matched route, or negative. If there is one, only routes that would outrank it or
-// that match too are returned. route looks up an index of [NewTable]'s argument. It is slow,
-// and meant for explanations, not for the request path.
-func (t *Table) NearMisses(in *Input, taken int, route func(index int) *Route) []NearMiss {
+// that match too are returned. It is slow, and meant for explanations, not
+// for the request path.
+func (t *Table) NearMisses(in *Input, taken int) []NearMiss {
 	if !strings.HasPrefix(in.Path, "/") {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (t *Table) NearMisses(in *Input, taken int, route func(index int) *Route) [
 	})
 	misses := make([]NearMiss, 0, maxNearMisses)
 	for _, m := range near[:min(len(near), maxNearMisses)] {
-		r := route(int(t.order[m.rank]))
+		r := t.Route(int(t.order[m.rank]))
 		misses = append(misses, NearMiss{Route: r, Needs: s.needs(r, &m)})
 	}
 	return misses

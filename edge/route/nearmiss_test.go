@@ -60,7 +60,7 @@ func TestNearMisses(t *testing.T) {
 }
 
 func near(table *route.Table, in *route.Input, taken int, routes []route.Route) (misses []string) {
-	for _, m := range table.NearMisses(in, taken, func(index int) *route.Route { return &routes[index] }) {
+	for _, m := range table.NearMisses(in, taken) {
 		misses = append(misses, m.Route.ID+": "+strings.Join(m.Needs, " and "))
 	}
 	return misses

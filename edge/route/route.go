@@ -111,23 +111,24 @@ type Match struct {
 // wrong with the route. Fields are named "path", "methods[1]",
 // "headers[0].regex".
 func (r *Route) Validate() error {
-	_, err := r.compile()
+	_, err := r.Compile()
 	return err
 }
 
-// compiledRoute is a valid route, ready to be inserted into a table.
-type compiledRoute struct {
+// Compiled is a valid route, ready to be inserted into any number of tables. It is immutable.
+type Compiled struct {
 	*Route
 	conditions
-	index    int // in NewTable's argument
 	host     string
 	wildcard bool
 	pattern  *pattern
 }
 
-func (r *Route) compile() (c compiledRoute, err error) {
+// Compile returns the compiled route, or the error of [Route.Validate]. The route must not
+// change afterwards.
+func (r *Route) Compile() (c *Compiled, err error) {
 	var wrong federation.FieldErrors
-	c.Route = r
+	c = &Compiled{Route: r}
 	if !federation.ValidName(r.ID) {
 		wrong.Add("id", federation.Quote(r.ID), "1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
 	}
@@ -195,7 +196,7 @@ var (
 )
 
 // parseHost sets host, in lower case and empty for any host, and wildcard. It reports whether Host is valid.
-func (c *compiledRoute) parseHost() bool {
+func (c *Compiled) parseHost() bool {
 	if c.Host == "" || c.Host == "*" {
 		return true
 	}

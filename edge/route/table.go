@@ -26,7 +26,8 @@ type Table struct {
 	wildcard map[string]*node // by the name after "*."
 	any      *node            // routes for any host
 	methods  methodTable
-	order    []int32 // index in NewTable's argument by rank
+	routes   []*Compiled // in the order of NewTable's argument
+	order    []int32     // index in routes by rank
 }
 
 // rankNone ranks after every route.
@@ -85,26 +86,44 @@ type conditions struct {
 //
 // The order of the argument never matters.
 func NewTable(routes []Route) (*Table, error) {
+	compiled := make([]*Compiled, len(routes))
+	seen := make(map[string]bool, len(routes))
+	var errs []error
+	for i := range routes {
+		c, err := routes[i].Compile()
+		if err == nil && seen[c.ID] {
+			err = federation.FieldErrors{{Field: "id", Found: "an id that is taken", Allowed: "one route per id"}}
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("route %s: %w", federation.Quote(c.ID), err))
+		}
+		compiled[i], seen[c.ID] = c, true
+	}
+	if len(errs) > 0 {
+		return nil, errors.Join(errs...)
+	}
+	return NewCompiledTable(compiled)
+}
+
+// NewCompiledTable is [NewTable] for routes that are compiled already and have unique ids.
+func NewCompiledTable(routes []*Compiled) (*Table, error) {
 	if len(routes) > MaxRoutes {
 		return nil, fmt.Errorf("found %d routes, allowed at most %d", len(routes), MaxRoutes)
 	}
-	compiled, err := compileRoutes(routes)
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(compiled, compareCompiled)
-
 	t := &Table{
 		exact:    make(map[string]*node),
 		wildcard: make(map[string]*node),
-		order:    make([]int32, len(compiled)),
+		routes:   routes,
+		order:    make([]int32, len(routes)),
 	}
+	for i := range t.order {
+		t.order[i] = int32(i)
+	}
+	slices.SortFunc(t.order, func(a, b int32) int { return routes[a].compare(routes[b]) })
 	var errs []error
-	for rank := range compiled {
-		c := &compiled[rank]
-		t.order[rank] = int32(c.index)
-		if err := t.insert(c, int32(rank)); err != nil {
-			errs = append(errs, fmt.Errorf("route %q: %w", c.ID, err))
+	for rank, i := range t.order {
+		if err := t.insert(routes[i], int32(rank)); err != nil {
+			errs = append(errs, fmt.Errorf("route %q: %w", routes[i].ID, err))
 		}
 	}
 	if len(errs) > 0 {
@@ -113,26 +132,11 @@ func NewTable(routes []Route) (*Table, error) {
 	return t, nil
 }
 
-func compileRoutes(routes []Route) ([]compiledRoute, error) {
-	compiled := make([]compiledRoute, len(routes))
-	seen := make(map[string]bool, len(routes))
-	var errs []error
-	for i := range routes {
-		c, err := routes[i].compile()
-		if err == nil && seen[c.ID] {
-			err = federation.FieldErrors{{Field: "id", Found: "an id that is taken", Allowed: "one route per id"}}
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("route %s: %w", federation.Quote(c.ID), err))
-		}
-		c.index, seen[c.ID] = i, true
-		compiled[i] = c
-	}
-	return compiled, errors.Join(errs...)
-}
+// Route returns the route with an index in NewTable's argument.
+func (t *Table) Route(index int) *Route { return t.routes[index].Route }
 
 // hostRank is lower the more specific the host is.
-func (c *compiledRoute) hostRank() int {
+func (c *Compiled) hostRank() int {
 	switch {
 	case c.host == "":
 		return math.MaxInt
@@ -143,20 +147,23 @@ func (c *compiledRoute) hostRank() int {
 	}
 }
 
-func compareCompiled(a, b compiledRoute) int {
+// Precedes reports whether c gets the requests that both routes match.
+func (c *Compiled) Precedes(other *Compiled) bool { return c.compare(other) < 0 }
+
+func (c *Compiled) compare(other *Compiled) int {
 	return cmp.Or(
-		cmp.Compare(b.Priority, a.Priority),
-		cmp.Compare(a.hostRank(), b.hostRank()),
-		comparePatterns(a.pattern, b.pattern),
-		oneIf(len(a.Methods) == 0)-oneIf(len(b.Methods) == 0),
-		cmp.Compare(len(b.Headers)+len(b.Query), len(a.Headers)+len(a.Query)),
-		cmp.Compare(a.ID, b.ID),
+		cmp.Compare(other.Priority, c.Priority),
+		cmp.Compare(c.hostRank(), other.hostRank()),
+		comparePatterns(c.pattern, other.pattern),
+		oneIf(len(c.Methods) == 0)-oneIf(len(other.Methods) == 0),
+		cmp.Compare(len(other.Headers)+len(other.Query), len(c.Headers)+len(c.Query)),
+		strings.Compare(c.ID, other.ID),
 	)
 }
 
 // insert puts a route into the tree of its host. Routes come by rank, so that
 // lists stay sorted.
-func (t *Table) insert(c *compiledRoute, rank int32) error {
+func (t *Table) insert(c *Compiled, rank int32) error {
 	leaf := candidate{rank: rank}
 	for i, method := range c.Methods {
 		bit := t.methods.add(method)
@@ -169,7 +176,7 @@ func (t *Table) insert(c *compiledRoute, rank int32) error {
 		leaf.methods |= bit
 	}
 	if len(c.Headers)+len(c.Query) > 0 {
-		leaf.conditions = new(c.conditions)
+		leaf.conditions = &c.conditions
 	}
 	n := t.root(c)
 	n.best = min(n.best, rank)
@@ -185,7 +192,7 @@ func (t *Table) insert(c *compiledRoute, rank int32) error {
 	return nil
 }
 
-func (t *Table) root(c *compiledRoute) *node {
+func (t *Table) root(c *Compiled) *node {
 	if c.host == "" {
 		if t.any == nil {
 			t.any = &node{best: rankNone}
