@@ -11,8 +11,8 @@ import (
 func (d documents) Routes() api.Routes {
 	docs := d.edge.config.Documents()
 	all := api.Routes{Config: docs.Hash, Routes: make([]api.Route, 0, len(docs.Routes))}
-	for n := range docs.Routes {
-		all.Routes = append(all.Routes, apiRoute(&docs.Routes[n]))
+	for _, r := range docs.Routes {
+		all.Routes = append(all.Routes, apiRoute(r))
 	}
 	return all
 }

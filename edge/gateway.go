@@ -76,13 +76,13 @@ func (e *Edge) newForwarder(context.Context) (err error) {
 
 // gatewayConfig returns the part of the documents that the gateway needs.
 func gatewayConfig(docs *config.Documents) gateway.Config {
-	c := gateway.Config{Services: docs.Services, Releases: docs.Releases, Policies: make(map[string]policy.Service)}
-	for _, r := range docs.Routes {
-		route := gateway.Route{Route: r.Route, Forwarding: r.Forwarding()}
-		for _, f := range r.FilterChain() {
-			route.Filters = append(route.Filters, f.Config)
-		}
-		c.Routes, c.Policies[r.Service] = append(c.Routes, route), docs.Policy(r.Service).Service
+	c := gateway.Config{
+		Routes: make([]gateway.Route, len(docs.Routes)), Table: docs.Table,
+		Services: docs.Services, Releases: docs.Releases, Policies: make(map[string]policy.Service),
+	}
+	for i, r := range docs.Routes {
+		c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r)}
+		c.Policies[r.Service] = docs.Policy(r.Service).Service
 	}
 	return c
 }

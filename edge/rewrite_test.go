@@ -52,7 +52,7 @@ func TestRewritesReachGatewayAndAPI(t *testing.T) {
 			ResponseHeaders: &api.HeaderChanges{Set: map[string]string{}, Add: map[string]string{}, Remove: []string{"Server"}},
 		},
 	} {
-		shown := apiRoute(&docs.Routes[n])
+		shown := apiRoute(docs.Routes[n])
 		if !reflect.DeepEqual(shown.Rewrite, want.Rewrite) || !reflect.DeepEqual(shown.RequestHeaders, want.RequestHeaders) ||
 			!reflect.DeepEqual(shown.ResponseHeaders, want.ResponseHeaders) {
 			t.Errorf("%s: %+v", shown.ID, shown)

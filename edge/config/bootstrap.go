@@ -32,13 +32,17 @@ type Bootstrap struct {
 	Region  string
 	DataDir string
 
-	Listen         Listen
-	Listeners      []Listener
-	Admin          Admin
-	Etcd           Etcd
-	Gossip         Gossip
-	Documents      string
-	TrustedProxies []netip.Prefix
+	Listen    Listen
+	Listeners []Listener
+	Admin     Admin
+	Etcd      Etcd
+	Gossip    Gossip
+	Documents string // a file or folder; empty if DocumentsInEtcd is set
+	// DocumentsInEtcd is documents: etcd.
+	DocumentsInEtcd bool
+	History         History
+	Secrets         Secrets
+	TrustedProxies  []netip.Prefix
 	// Forwarded is off by default, as in Envoy and HAProxy: few upstreams read the
 	// header, and it is longer than all the others.
 	Forwarded    bool
@@ -116,15 +120,26 @@ func parseBootstrap(file File, warnings *Problems) (*Bootstrap, error) {
 }
 
 func (b *Bootstrap) decode(o *object) {
-	const documentsRule = "the path of a file or folder"
+	const documentsRule = "etcd, or the path of a file or folder"
 	o.identifier("id", &b.ID).doc("Names this edge in the federation; a second edge with the same id is rejected.")
 	o.text("cluster", &b.Cluster).check(federation.ValidName, nameRule).doc("Names the cluster that the edge runs in.")
 	o.identifier("zone", &b.Zone).doc("Names the availability zone of the edge.")
 	o.text("region", &b.Region).check(federation.ValidName, nameRule).doc("Names the zone's region; requests fail over within a region first.")
 	o.filePath("data_dir", &b.DataDir).or("/var/lib/grayfed").notEmpty("nothing", "a folder").
 		doc("Folder for the edge's clock, writes that are queued for etcd, and the last good registry and documents; each edge needs its own.")
-	o.filePath("documents", &b.Documents).required(documentsRule).notEmpty("nothing", documentsRule).
-		doc("File with the documents, or folder whose *.yaml, *.yml and *.json files are read.")
+	read(o, "documents", &b.Documents, form{is: aPath}, func(k *key, f form) (string, bool) {
+		path, ok := parseText(k, f)
+		if b.DocumentsInEtcd = path == "etcd"; !b.DocumentsInEtcd {
+			path = k.d.resolvePath(path)
+		}
+		return path, ok
+	}).required(documentsRule).notEmpty("nothing", documentsRule).
+		doc("Where the documents come from: etcd, where grayfed apply puts them, or a file, or a folder whose *.yaml, *.yml and *.json files are read.")
+	if b.DocumentsInEtcd {
+		b.Documents = ""
+	}
+	o.section("history", "How many earlier generations of each workspace stay in etcd for rollbacks; the one before the current always stays.", b.History.decode)
+	o.section("secrets", "Where the secrets that documents name come from.", b.Secrets.decode)
 	o.section("listen", "The main listener for clients, whose address is announced to other edges.", b.Listen.decode)
 	mappings(o, "listeners", &b.Listeners, maxList, (*Listener).decodeNamed).doc("More listeners for clients, with the timeouts and limits of listen.")
 	o.section("admin", "The HTTP API, health checks and metrics; an address other than loopback needs tls and tokens_file.", b.Admin.decode)
@@ -175,6 +190,29 @@ func (b *Bootstrap) deriveDefaults() {
 		b.Gossip.Advertise = b.Gossip.Bind
 		b.Settings.derive("gossip.advertise", b.Gossip.Advertise, "gossip.bind")
 	}
+}
+
+// History limits the generations that a workspace keeps.
+type History struct {
+	MaxGenerations int // Helm and Kubernetes keep 10
+	MaxAge         time.Duration
+}
+
+func (h *History) decode(o *object) {
+	o.integer("max_generations", &h.MaxGenerations, 2, 1000).or(100).doc("Generations beyond this number are removed, the oldest first.")
+	o.duration("max_age", &h.MaxAge, time.Minute, 3650*day).or(90 * day).doc("Generations older than this are removed.")
+}
+
+// Secrets says where secrets come from. A secret in etcd takes precedence over a file.
+type Secrets struct {
+	KeyFile string
+	Folder  string
+}
+
+func (s *Secrets) decode(o *object) {
+	o.file("key_file", &s.KeyFile).
+		doc("File with a key of 32 bytes in base64 for the secrets in etcd, the same on all edges; with several lines, the first encrypts and all decrypt.")
+	o.file("folder", &s.Folder).doc("Folder with a file for each secret that is not in etcd: WORKSPACE/NAME, or NAME if the documents are files.")
 }
 
 // Log configures the process log and the access log.

@@ -56,7 +56,7 @@ func TestEverySettingIsRead(t *testing.T) {
 			{
 				Name: "public", Address: ":8443", MaxConnections: 100, HTTP2: true,
 				TLS: &config.ListenTLS{
-					Certificates: []config.Certificate{
+					Certificates: []config.CertificateFiles{
 						{CertFile: in("tls/a.crt"), KeyFile: in("tls/a.key")}, {CertFile: "/b.crt", KeyFile: "/b.key"},
 					},
 					ClientCAFile: in("clients.pem"), ClientAuth: "request",
@@ -80,6 +80,8 @@ func TestEverySettingIsRead(t *testing.T) {
 			SuspicionMultiplier: 4, SuspicionMaxMultiplier: 3, GossipInterval: 100 * time.Millisecond,
 		},
 		Documents:      in("documents"),
+		History:        config.History{MaxGenerations: 20, MaxAge: 48 * time.Hour},
+		Secrets:        config.Secrets{KeyFile: in("secrets.key"), Folder: in("secrets")},
 		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("192.0.2.1/32"), netip.MustParsePrefix("fd00::/8")},
 		Forwarded:      true,
 		Registration: config.Registration{

@@ -2,11 +2,8 @@ package config
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -23,8 +20,9 @@ type Ref struct {
 // String returns "Route/api-v1-users".
 func (r Ref) String() string { return string(r.Kind) + "/" + r.Name }
 
-func compareRefs(a, b Ref) int {
-	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+// Compare orders by kind and name.
+func (r Ref) Compare(other Ref) int {
+	return cmp.Or(cmp.Compare(r.Kind, other.Kind), cmp.Compare(r.Name, other.Name))
 }
 
 // Changes lists the documents that differ between two sets, sorted by kind and name.
@@ -37,44 +35,43 @@ type Changes struct {
 // Diff compares two sets; a nil set is empty. A route also counts as changed if another
 // document changed its meaning, for example by declaring its upstream as a service.
 func Diff(older, newer *Documents) (c Changes) {
-	before, after := cmp.Or(older, &Documents{}).contents(), cmp.Or(newer, &Documents{}).contents()
-	for _, ref := range slices.SortedFunc(maps.Keys(after), compareRefs) {
-		if old, existed := before[ref]; !existed {
+	before, after := cmp.Or(older, &Documents{}).byRef, cmp.Or(newer, &Documents{}).byRef
+	for ref, doc := range after {
+		if old := before[ref]; old == nil {
 			c.Added = append(c.Added, ref)
-		} else if old != after[ref] {
+		} else if old != doc && old.digest != doc.digest {
 			c.Changed = append(c.Changed, ref)
 		}
-		delete(before, ref)
 	}
-	c.Removed = slices.SortedFunc(maps.Keys(before), compareRefs)
+	if len(before)+len(c.Added) > len(after) {
+		for ref := range before {
+			if after[ref] == nil {
+				c.Removed = append(c.Removed, ref)
+			}
+		}
+	}
+	for _, refs := range [][]Ref{c.Added, c.Changed, c.Removed} {
+		slices.SortFunc(refs, Ref.Compare)
+	}
 	return c
 }
 
-func (d *Documents) hash() string {
-	contents, sum := d.contents(), sha256.New()
-	for _, ref := range slices.SortedFunc(maps.Keys(contents), compareRefs) {
-		fmt.Fprintln(sum, ref, contents[ref])
+// content returns the document as JSON that does not depend on how or where it was written.
+func (doc *decoded) content() string {
+	switch {
+	case doc.service != nil:
+		return encode([]any{doc.service.Service, doc.service.policy, doc.service.sharedWith})
+	case doc.release != nil:
+		return encode(doc.release.Release)
+	case doc.certificate != nil:
+		return encode(doc.certificate)
 	}
-	return hex.EncodeToString(sum.Sum(nil)[:16])
-}
-
-// contents returns each document as JSON that does not depend on how or where it was written.
-func (d *Documents) contents() map[Ref]string {
-	contents := make(map[Ref]string)
-	for _, r := range d.Routes {
-		m := r.canonicalMatchers()
-		r.Host, r.Methods, r.Headers, r.Query = m.Host, m.Methods, m.Headers, m.Query
-		r.Rewrite.Request, r.Rewrite.Response = canonicalHeaders(r.Rewrite.Request), canonicalHeaders(r.Rewrite.Response)
-		r.File, r.Line, r.Upstream.Text = "", 0, ""
-		contents[Ref{KindRoute, r.ID}] = encode(r)
-	}
-	for _, s := range d.Services {
-		contents[Ref{KindService, s.Name}] = encode([]any{s, d.Policies[s.Name]})
-	}
-	for _, r := range d.Releases {
-		contents[Ref{KindRelease, r.Name}] = encode(r)
-	}
-	return contents
+	r := *doc.route
+	m := r.canonicalMatchers()
+	r.Host, r.Methods, r.Headers, r.Query = m.Host, m.Methods, m.Headers, m.Query
+	r.Rewrite.Request, r.Rewrite.Response = canonicalHeaders(r.Rewrite.Request), canonicalHeaders(r.Rewrite.Response)
+	r.Workspace, r.File, r.Line, r.Upstream.Text = "", "", 0, ""
+	return encode(r)
 }
 
 // canonicalMatchers returns the fields that decide which requests the route gets.

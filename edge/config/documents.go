@@ -3,11 +3,13 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -19,23 +21,40 @@ type Kind string
 
 // The kinds of documents.
 const (
-	KindRoute   Kind = "Route"
-	KindService Kind = "Service"
-	KindRelease Kind = "Release"
+	KindRoute       Kind = "Route"
+	KindService     Kind = "Service"
+	KindRelease     Kind = "Release"
+	KindCertificate Kind = "Certificate"
 )
+
+// allKinds returns the kinds in the order in which they are read: services come first, so that
+// the others can refer to them.
+func allKinds() []Kind { return []Kind{KindService, KindRelease, KindRoute, KindCertificate} }
 
 // Documents is a valid set of documents. It is immutable.
 type Documents struct {
-	Routes   []Route                  // sorted by id
-	Services []*federation.Service    // sorted by name
-	Releases []*federation.Release    // sorted by name
-	Policies map[string]ServicePolicy // by service name; see [Documents.Policy]
+	Routes       []*Route                 // sorted by id
+	Table        *route.Table             // of Routes, with the same indexes
+	Services     []*federation.Service    // sorted by name
+	Releases     []*federation.Release    // sorted by name
+	Certificates []*Certificate           // sorted by name
+	Policies     map[string]ServicePolicy // by service name; see [Documents.Policy]
 	// Hash identifies the content with 32 hexadecimal digits. It does not depend on file
 	// names, order or comments.
-	Hash  string
-	Files []File // the input, sorted by name
+	Hash string
+	// Digests identify the texts that [Merge] decoded, by workspace. Unlike Hash, they are the
+	// same in every version of grayfed.
+	Digests map[string]federation.Fingerprint
+	Files   []File // the input of [ParseDocuments], sorted by name
 	// Warnings are legal but probably unintended. Problem.Allowed says what would be better.
 	Warnings []Problem
+	// StaleSecrets names the secrets that cannot be used, so that their previous values stay.
+	// See [Documents.WithSecrets].
+	StaleSecrets Problems
+
+	byRef       map[Ref]*decoded
+	secretUsers []*decoded
+	resolved    map[secretUser]*resolved
 }
 
 // File is a file's content, and the name under which its problems are reported.
@@ -54,51 +73,106 @@ func ParseDocuments(files []File) (*Documents, error) { return parseDocuments(fi
 
 // parseDocuments is ParseDocuments with warnings about the files' folder.
 func parseDocuments(files []File, warnings []Problem) (*Documents, error) {
-	return (&setBuilder{set: Documents{Warnings: warnings}}).build(files)
+	b := newSetBuilder(mode{}, 0)
+	b.set.Warnings = warnings
+	return b.build(files)
 }
 
-// setBuilder reads a set of documents in two passes. The first finds each document's kind
-// and name. The second reads the specs, services first, so that the others can refer to them.
+// setBuilder reads a set of documents in three steps. It finds each document's kind and name,
+// decodes the spec, and links the result with the other documents.
 type setBuilder struct {
 	mode
-	onRead func(*document) // optional; called after each spec
+	onRead func(*draft) // optional; called after each spec
 
-	set                Documents
-	problems, warnings Problems
-	pending            map[Kind][]*document
-	names              map[Ref]*key
-	count              int // of documents, including unreadable ones
-	services           map[string]*service
-	protocols          map[string]federation.Protocol // of URL upstreams, by host:port
-	matchers           map[string]*key                // names of routes, by what they match
+	set       Documents
+	problems  Problems
+	warnings  Problems
+	pending   map[Kind][]*draft
+	digest    federation.Fingerprint
+	count     int // of documents, including unreadable ones
+	services  map[string]*service
+	protocols map[string]federation.Protocol      // of URL upstreams, by host:port
+	matchers  map[federation.Fingerprint]*decoded // routes, by what they match
+	covering  map[string][]*federation.Release    // releases, by service
+	hosts     map[string][]certifiedHost          // by what follows the first label
 }
 
-// document is a document whose kind and name have been read.
-type document struct {
+func newSetBuilder(m mode, size int) *setBuilder {
+	return &setBuilder{
+		mode: m, pending: map[Kind][]*draft{}, services: map[string]*service{}, protocols: map[string]federation.Protocol{},
+		matchers: make(map[federation.Fingerprint]*decoded, size), covering: map[string][]*federation.Release{}, hosts: map[string][]certifiedHost{},
+		set: Documents{Policies: map[string]ServicePolicy{}, Digests: map[string]federation.Fingerprint{}, byRef: make(map[Ref]*decoded, size)},
+	}
+}
+
+// decoded is what one document means. It depends only on the document's text and on the
+// services in lookups, so that [Merge] can reuse it. It is immutable once the spec is read.
+type decoded struct {
 	Ref
+	workspace  string
+	text       string // empty unless it comes from Merge
+	name       place
+	digest     federation.Fingerprint // of the content
+	textDigest federation.Fingerprint
+	warnings   Problems
+	lookups    []lookup
+	secrets    []secretUse
+
+	// One of these is set.
+	route       *Route
+	service     *service
+	release     *release
+	certificate *Certificate
+}
+
+// lookup is a service that a document has looked for. found is nil if there was none.
+type lookup struct {
+	name  string
+	found *service
+}
+
+// draft is a document whose kind and name have been read.
+type draft struct {
+	*decoded
 	root, nameKey *key
 	spec          *object // nil if it is missing or not a mapping
 }
 
 func (b *setBuilder) build(files []File) (*Documents, error) {
-	b.pending, b.names, b.services = map[Kind][]*document{}, map[Ref]*key{}, map[string]*service{}
-	b.protocols, b.matchers, b.set.Policies = map[string]federation.Protocol{}, map[string]*key{}, map[string]ServicePolicy{}
 	for _, file := range files {
 		b.addFile(file)
 	}
-	b.readSpecs(KindService, b.readService)
-	b.readSpecs(KindRelease, b.readRelease)
-	b.readSpecs(KindRoute, b.readRoute)
+	for _, kind := range allKinds() {
+		for i, doc := range b.pending[kind] {
+			b.readSpec(doc)
+			b.link(doc.decoded)
+			b.pending[kind][i] = nil // keys and nodes take far more memory than the result
+		}
+	}
+	b.set.Files = slices.SortedFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
+	return b.finish()
+}
+
+// finish returns the set after all documents have been linked.
+func (b *setBuilder) finish() (*Documents, error) {
 	if err := b.problems.sorted(); err != nil {
 		return nil, err
 	}
 	d := b.set
-	slices.SortFunc(d.Routes, func(a, b Route) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(d.Routes, func(a, b *Route) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(d.Services, func(a, b *federation.Service) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(d.Releases, func(a, b *federation.Release) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(d.Certificates, func(a, b *Certificate) int { return cmp.Compare(a.Name, b.Name) })
+	compiled := make([]*route.Compiled, len(d.Routes))
+	for i, r := range d.Routes {
+		compiled[i] = r.compiled
+	}
+	var err error
+	if d.Table, err = route.NewCompiledTable(compiled); err != nil {
+		return nil, Problems{{Found: "routes that do not fit into one table (" + err.Error() + ")", Allowed: "fewer"}}
+	}
 	slices.SortStableFunc(b.warnings, comparePositions)
-	d.Files = slices.SortedFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
-	d.Warnings, d.Hash = slices.Concat(d.Warnings, b.warnings), d.hash()
+	d.Warnings, d.Hash = slices.Concat(d.Warnings, b.warnings), b.digest.String()
 	return &d, nil
 }
 
@@ -111,20 +185,36 @@ func (b *setBuilder) addFile(file File) {
 		b.problems.add(Problem{File: file.Name, Found: "no document", Allowed: atLeastOneDocument})
 	}
 	for _, root := range roots {
-		if root = resolve(root); root.Kind != yaml.SequenceNode {
-			b.addDocument(b.root(file.Name, "", root, &b.problems))
-			continue
-		}
-		for i, item := range root.Content {
-			b.addDocument(b.root(file.Name, itemField("", i), item, &b.problems))
+		for field, n := range documentNodes(root) {
+			b.count++
+			if doc := readDraft(b.root(file.Name, field, n, &b.problems)); doc != nil {
+				b.pending[doc.Kind] = append(b.pending[doc.Kind], doc)
+				b.claimName(doc.decoded)
+			}
 		}
 	}
 }
 
-func (b *setBuilder) addDocument(root *key) {
+// documentNodes returns the root of a YAML document or, if that is a list, its items, each with
+// its field path.
+func documentNodes(root *yaml.Node) iter.Seq2[string, *yaml.Node] {
+	return func(yield func(string, *yaml.Node) bool) {
+		if root = resolve(root); root.Kind != yaml.SequenceNode {
+			yield("", root)
+			return
+		}
+		for i, item := range root.Content {
+			if !yield(itemField("", i), item) {
+				return
+			}
+		}
+	}
+}
+
+// readDraft reads a document's kind and name. It returns nil if the spec cannot be read.
+func readDraft(root *key) *draft {
 	const allowed = "a document (apiVersion, kind, metadata, spec) or a list of routes"
-	b.count++
-	doc := &document{root: root}
+	doc := &draft{decoded: new(decoded), root: root}
 	switch o := root.open(); {
 	case o == nil:
 	case isDocument(root.node):
@@ -137,13 +227,23 @@ func (b *setBuilder) addDocument(root *key) {
 		root.reject("a mapping without apiVersion and kind", allowed)
 	}
 	if doc.spec == nil || doc.Kind == "" {
-		return
+		return nil
 	}
-	b.pending[doc.Kind] = append(b.pending[doc.Kind], doc)
-	if first := b.names[doc.Ref]; first != nil {
-		doc.nameKey.reject(fmt.Sprintf("%s %s again", doc.Kind, federation.Quote(doc.Name)), "one (first at "+first.location()+")")
-	} else if doc.Name != "" {
-		b.names[doc.Ref] = doc.nameKey
+	doc.name = doc.nameKey.place()
+	return doc
+}
+
+// claimName rejects a document whose kind and name another one has.
+func (b *setBuilder) claimName(doc *decoded) {
+	first := b.set.byRef[doc.Ref]
+	switch {
+	case first != nil && first.workspace != doc.workspace:
+		b.problems.add(doc.name.problem(fmt.Sprintf("%s %s, which workspace %s has", doc.Kind, federation.Quote(doc.Name), first.workspace),
+			"another name: names are unique across workspaces"))
+	case first != nil:
+		b.problems.add(doc.name.problem(fmt.Sprintf("%s %s again", doc.Kind, federation.Quote(doc.Name)), "one (first at "+first.name.location()+")"))
+	case doc.Name != "":
+		b.set.byRef[doc.Ref] = doc
 	}
 }
 
@@ -156,15 +256,16 @@ func isBootstrap(n *yaml.Node) bool {
 }
 
 var nameMeanings = map[Kind]string{
-	KindRoute:   "Names the route; unique in a set of documents.",
-	KindService: "Names the service, as its instances register.",
-	KindRelease: "Names the release: the value of x-release-tag that selects it.",
+	KindRoute:       "Names the route; unique in a set of documents.",
+	KindService:     "Names the service, as its instances register.",
+	KindRelease:     "Names the release: the value of x-release-tag that selects it.",
+	KindCertificate: "Names the certificate; unique in a set of documents.",
 }
 
 // decodeEnvelope reads everything except the content of spec.
-func (doc *document) decodeEnvelope(o *object) {
+func (doc *draft) decodeEnvelope(o *object) {
 	o.choice("apiVersion", new(string), APIVersion).required(APIVersion).doc("The version of the document's format.")
-	kinds := []string{string(KindRoute), string(KindService), string(KindRelease)}
+	kinds := []string{string(KindRoute), string(KindService), string(KindRelease), string(KindCertificate)}
 	o.choice("kind", (*string)(&doc.Kind), kinds...).required(oneOf(kinds)).doc("The type of the document.")
 	doc.nameKey = o.key // until there is a name
 	o.optional("metadata", "Holds the document's name.", func(o *object) {
@@ -180,27 +281,62 @@ func (doc *document) decodeEnvelope(o *object) {
 	o.rejectUnknown()
 }
 
-func (b *setBuilder) readSpecs(kind Kind, read func(*document)) {
-	for i, doc := range b.pending[kind] {
-		read(doc)
-		doc.spec.rejectUnknown()
-		if b.onRead != nil {
-			b.onRead(doc)
-		}
-		// Keys and nodes take far more memory than the result. Only the name is needed later.
-		b.pending[kind][i], doc.root.d.nodes, doc.root.d.rejected = nil, nil, nil
+// readSpec decodes a document's spec.
+func (b *setBuilder) readSpec(doc *draft) {
+	switch doc.Kind {
+	case KindService:
+		doc.readService()
+	case KindRelease:
+		b.readRelease(doc)
+	case KindRoute:
+		b.readRoute(doc)
+	case KindCertificate:
+		doc.readCertificate()
+	}
+	doc.spec.rejectUnknown()
+	doc.digest = federation.FingerprintOf(doc.String(), 0, []byte(doc.content()))
+	if b.onRead != nil {
+		b.onRead(doc)
 	}
 }
 
-// warn reports something that is legal but probably unintended.
-func (b *setBuilder) warn(k *key, found, better string) {
-	b.warnings.add(k.d.problem(k.position(), k.field, found, better))
+// link adds a decoded document to the set, and checks it against those before it.
+func (b *setBuilder) link(doc *decoded) {
+	switch {
+	case doc.route != nil:
+		b.linkRoute(doc)
+	case doc.release != nil:
+		b.linkRelease(doc.release)
+	case doc.certificate != nil:
+		b.linkCertificate(doc)
+	case b.set.byRef[doc.Ref] == doc: // a service, and not a duplicate
+		b.services[doc.Name], b.set.Policies[doc.Name] = doc.service, doc.service.policy
+		b.set.Services = append(b.set.Services, doc.service.Service)
+	}
+	b.warnings.add(doc.warnings...)
+	b.digest, b.set.Digests[doc.workspace] = b.digest.Add(doc.digest), b.set.Digests[doc.workspace].Add(doc.textDigest)
+	if doc.secrets != nil {
+		b.set.secretUsers = append(b.set.secretUsers, doc)
+	}
 }
 
-// rejectUndeclared reports a service that no document declares, and suggests similar names.
+// findService returns a service that the document's workspace may use, or nil.
+func (b *setBuilder) findService(doc *draft, name string) *service {
+	s := b.services[name]
+	doc.lookups = append(doc.lookups, lookup{name, s})
+	if s == nil || s.workspace != doc.workspace && !s.sharedWith.includes(doc.workspace) {
+		return nil
+	}
+	return s
+}
+
+// rejectUndeclared reports a service that findService did not find, and suggests similar names.
 // It reports nothing if a document without a readable name could be the missing one.
-func (b *setBuilder) rejectUndeclared(k *key, name, allowed string) {
-	if k.accepted() && len(b.names) == b.count && len(b.problems) < maxProblems {
+func (b *setBuilder) rejectUndeclared(doc *draft, k *key, name, allowed string) {
+	if s := b.services[name]; s != nil {
+		k.reject(fmt.Sprintf("service %s of workspace %s", federation.Quote(name), s.workspace),
+			fmt.Sprintf("services of workspace %s, or with shared_with: [%[1]s]", doc.workspace))
+	} else if k.accepted() && len(b.set.byRef) == b.count && len(b.problems) < maxProblems {
 		similar := federation.Similar(name, slices.Collect(maps.Keys(b.services)))
 		k.reject("service "+federation.Quote(name)+", which no document declares", suggest(similar, allowed))
 	}

@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"encoding/json"
 	"os"
 	"reflect"
 	"strings"
@@ -49,8 +50,9 @@ func TestBareListMeansWhatItSays(t *testing.T) {
 		File:     "testdata/accepted/bare-list.yaml",
 		Line:     1,
 	}}
-	if !reflect.DeepEqual(documents.Routes, want) {
-		t.Errorf("got  %+v\nwant %+v", documents.Routes, want)
+	got, _ := json.Marshal(documents.Routes) // the exported fields
+	if want, _ := json.Marshal(want); string(got) != string(want) {
+		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if len(documents.Warnings) > 0 {
 		t.Errorf("warnings: %v", documents.Warnings)
@@ -72,7 +74,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		Query:    []route.Match{{Name: "debug", Regex: "[01]"}, {Name: "lang", Exact: "en"}},
 		Priority: 10, Service: "users", Tags: route.TagsTrusted, Explain: true,
 	}
-	byID := make(map[string]config.Route)
+	byID := make(map[string]*config.Route)
 	for _, r := range documents.Routes {
 		byID[r.ID] = r
 	}

@@ -45,7 +45,7 @@ func FuzzDocuments(f *testing.F) {
 		if _, err := newTable(documents); err != nil {
 			t.Fatalf("accepted, but: %v", err)
 		}
-		if got, want := len(documents.Settings()), len(documents.Routes)+len(documents.Services)+len(documents.Releases); got != want {
+		if got, want := len(documents.Settings()), len(documents.Routes)+len(documents.Services)+len(documents.Releases)+len(documents.Certificates); got != want {
 			t.Fatalf("%d documents have settings, want %d", got, want)
 		}
 		again, err := config.ParseDocuments([]config.File{{Name: "f", Data: writeOut(t, documents)}})
@@ -92,7 +92,7 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 	}
 	selector := func(s federation.Selector) m { return m{"version": s.Version, "tags": s.Tags} }
 	for i := range d.Routes {
-		r := &d.Routes[i]
+		r := d.Routes[i]
 		spec := m{
 			"host": r.Host, "path": r.Path, "methods": append([]string{}, r.Methods...), "headers": matches(r.Headers), "query": matches(r.Query),
 			"priority": r.Priority, "upstream": r.Upstream.Text, "tags": r.Tags.String(), "explain": r.Explain,

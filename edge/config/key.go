@@ -126,8 +126,9 @@ func (k *key) accepted() bool { return k.node != nil && !k.d.rejected[k.field] }
 
 func (k *key) position() *yaml.Node { return cmp.Or(k.node, k.d.nearest(k.field)) }
 
-// location returns "file:line".
-func (k *key) location() string { return k.d.file + ":" + strconv.Itoa(k.position().Line) }
+func (k *key) place() place {
+	return place{file: k.d.file, field: k.field, line: k.position().Line, column: k.position().Column}
+}
 
 func (k *key) reject(found, allowed string) { k.d.reject(k.position(), k.field, found, allowed) }
 

@@ -55,7 +55,7 @@ func ReadLastGood(path string) (*LastGood, error) {
 	if saved.Schema != lastGoodSchema {
 		return nil, fmt.Errorf("written by another version of grayfed: schema %d, this version reads %d", saved.Schema, lastGoodSchema)
 	}
-	documents, err := (&setBuilder{mode: mode{acceptOldNames: true}}).build(saved.Files)
+	documents, err := newSetBuilder(mode{acceptOldNames: true}, 0).build(saved.Files)
 	if err != nil {
 		return nil, err
 	}

@@ -103,27 +103,32 @@ func parseRedirect(k *key, f form) (int, bool) {
 
 // ListenTLS configures TLS termination.
 type ListenTLS struct {
-	Certificates []Certificate
-	ClientCAFile string
-	ClientAuth   string
+	Certificates  []CertificateFiles
+	FromDocuments bool
+	ClientCAFile  string
+	ClientAuth    string
 }
 
-// Certificate holds the paths of a certificate chain and its key, both in PEM.
-type Certificate struct {
+// CertificateFiles holds the paths of a certificate chain and its key, both in PEM.
+type CertificateFiles struct {
 	CertFile string
 	KeyFile  string
 }
 
 func (t *ListenTLS) decode(o *object) {
 	const pem = "a PEM file"
-	mappings(o, "certificates", &t.Certificates, maxList, func(c *Certificate, o *object) {
+	certificates := mappings(o, "certificates", &t.Certificates, maxList, func(c *CertificateFiles, o *object) {
 		o.file("cert_file", &c.CertFile).required(pem).notEmpty("nothing", pem).doc(certMeaning)
 		o.file("key_file", &c.KeyFile).required(pem).notEmpty("nothing", pem).doc(keyMeaning)
-		if slices.ContainsFunc(t.Certificates, func(other Certificate) bool { return other.CertFile == c.CertFile }) {
+		if slices.ContainsFunc(t.Certificates, func(other CertificateFiles) bool { return other.CertFile == c.CertFile }) {
 			o.rejectField("cert_file", federation.Quote(c.CertFile)+" again", "each certificate once")
 		}
-	}).required("at least one {cert_file, key_file}").notEmpty("no certificate", "at least one").
-		doc("Certificates, chosen by the server name that a client asks for (SNI); the first is the default.")
+	}).doc("Certificates, chosen by the server name that a client asks for (SNI); the first is the default, and one is required without from_documents.")
+	o.flag("from_documents", &t.FromDocuments).doc("Also serves the documents of kind Certificate, for the names that certificates do not cover.")
+	if certificates.node == nil && !t.FromDocuments {
+		certificates.reject("nothing", "at least one {cert_file, key_file}, or from_documents: true")
+	}
+	certificates.notEmpty("no certificate", "at least one")
 	o.file("client_ca_file", &t.ClientCAFile).doc("PEM file with the CAs that sign client certificates; requires client_auth.")
 	o.choice("client_auth", &t.ClientAuth, "none", "request", "require").or("none").
 		doc("Whether clients are asked for a certificate; request also accepts clients without one.")
@@ -192,7 +197,7 @@ func (a *Admin) decode(o *object) {
 		o.file("cert_file", &a.TLS.CertFile).doc(certMeaning)
 		o.file("key_file", &a.TLS.KeyFile).doc(keyMeaning)
 	})
-	o.file("tokens_file", &a.TokensFile).doc("File with a role and a bearer token on each line; the role is read, write, or register with a comma-separated list of services.")
+	o.file("tokens_file", &a.TokensFile).doc("File with a role and a bearer token on each line; the role is read, write, register with a comma-separated list of services, or write or diff with one of workspaces.")
 	o.text("health_address", &a.HealthAddress).doc("Extra listener without TLS and tokens that serves only /healthz, /readyz and /v1/failover/check.")
 }
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -33,6 +34,19 @@ func (p Problem) String() string {
 	parts := []string{position, p.Field, "found " + p.Found + ", allowed " + p.Allowed}
 	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ": ")
 }
+
+// place is the position of a key. Unlike a key, it keeps no YAML in memory.
+type place struct {
+	file, field  string
+	line, column int
+}
+
+func (p place) problem(found, allowed string) Problem {
+	return Problem{File: p.file, Line: p.line, Column: p.column, Field: p.field, Found: found, Allowed: allowed}
+}
+
+// location returns "file:line".
+func (p place) location() string { return p.file + ":" + strconv.Itoa(p.line) }
 
 // Problems is the error type of all decoding in this package. It holds at most 1000
 // problems, sorted by file and position.

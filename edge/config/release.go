@@ -6,9 +6,16 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-func (b *setBuilder) readRelease(doc *document) {
+// release is a Release document.
+type release struct {
+	*federation.Release
+	selectors map[string]place // by service; only the valid ones
+}
+
+func (b *setBuilder) readRelease(doc *draft) {
 	o := doc.spec
 	r := &federation.Release{Name: doc.Name, Fallback: federation.Strict, Services: make(map[string]federation.Selector)}
+	doc.release = &release{r, make(map[string]place)}
 	doc.nameKey.expect(r.Name != "baseline" && r.Name != "none", "a name other than baseline and none, which metrics and logs use")
 	o.optional("services", "The services that the release changes, by name.", func(o *object) {
 		for _, name := range o.validNames("service") {
@@ -21,7 +28,7 @@ func (b *setBuilder) readRelease(doc *document) {
 			case selector.Version == "" && len(selector.Tags) == 0:
 				o.rejectName(name, "a selector that selects every instance", "a version or tags")
 			default:
-				b.checkCoveredService(k, r)
+				b.checkCoveredService(doc, k)
 			}
 		}
 	}).required("a mapping from service to selector").notEmpty("no service", "at least one")
@@ -29,33 +36,43 @@ func (b *setBuilder) readRelease(doc *document) {
 		doc("What happens when no instance of the release is usable in any zone: 503 (strict), or the baseline answers (permissive).")
 	o.flag("paused", &r.Paused).doc("Treats requests of the release like untagged ones.")
 	o.planned("cohort", "cohorts", "users", "weight", "percent", "schedule", "hash")
-	b.set.Releases = append(b.set.Releases, r)
+}
+
+// checkCoveredService checks the service that k names in a release. It must have a baseline,
+// or untagged requests would have no destination.
+func (b *setBuilder) checkCoveredService(doc *draft, k *key) {
+	const allowed = "services with a Service document that has a baseline"
+	switch s := b.findService(doc, k.name); {
+	case s == nil:
+		b.rejectUndeclared(doc, k, k.name, allowed)
+	case s.Baseline == nil:
+		k.reject(fmt.Sprintf("service %s without a baseline (%s)", federation.Quote(s.Name), s.name.location()), allowed)
+	default:
+		doc.release.selectors[s.Name] = k.place()
+	}
 }
 
 // maxComparedReleases limits the pairwise comparison of one service's selectors.
 const maxComparedReleases = 200
 
-// checkCoveredService checks the service that k names in a release. It must have a baseline,
-// or untagged requests would have no destination. Overlapping selectors get a warning, because
-// one instance could then serve two subsets.
-func (b *setBuilder) checkCoveredService(k *key, r *federation.Release) {
-	const allowed, better = "services with a Service document that has a baseline", "selectors that no instance matches twice"
-	switch s := b.services[k.name]; {
-	case s == nil:
-		b.rejectUndeclared(k, k.name, allowed)
-	case s.Baseline == nil:
-		k.reject(fmt.Sprintf("service %s without a baseline (%s)", federation.Quote(s.Name), s.nameKey.location()), allowed)
-	case len(s.releases) < maxComparedReleases:
-		if overlap(r.Services[s.Name], *s.Baseline) {
-			b.warn(k, "a selector that overlaps the baseline", better)
+// linkRelease warns of overlapping selectors, because one instance could then serve two subsets.
+func (b *setBuilder) linkRelease(r *release) {
+	const better = "selectors that no instance matches twice"
+	for name, at := range r.selectors {
+		if len(b.covering[name]) == maxComparedReleases {
+			continue
 		}
-		for _, other := range s.releases {
-			if overlap(r.Services[s.Name], other.Services[s.Name]) {
-				b.warn(k, "a selector that overlaps that of release "+federation.Quote(other.Name), better)
+		if overlap(r.Services[name], *b.services[name].Baseline) {
+			b.warnings.add(at.problem("a selector that overlaps the baseline", better))
+		}
+		for _, other := range b.covering[name] {
+			if overlap(r.Services[name], other.Services[name]) {
+				b.warnings.add(at.problem("a selector that overlaps that of release "+federation.Quote(other.Name), better))
 			}
 		}
-		s.releases = append(s.releases, r)
+		b.covering[name] = append(b.covering[name], r.Release)
 	}
+	b.set.Releases = append(b.set.Releases, r.Release)
 }
 
 // overlap reports whether an instance could match both selectors.

@@ -11,7 +11,8 @@ import (
 
 // decodeRewrite reads the three keys that make up a [rewrite.Rule]. If the route's matchers
 // are valid, it also rejects a prefix that none of the route's paths can have.
-func (r *Route) decodeRewrite(o *object, validMatchers bool) {
+func (doc *draft) decodeRewrite(validMatchers bool) {
+	o, r := doc.spec, doc.route
 	path := &r.Rewrite.Path
 	o.section("rewrite", "Changes the path and host that the upstream sees; use at most one of the first three keys.", func(o *object) {
 		o.text("strip_prefix", &path.StripPrefix).notEmpty("nothing", "a prefix, like /api").doc("Prefix to remove from the path.")
@@ -31,9 +32,17 @@ func (r *Route) decodeRewrite(o *object, validMatchers bool) {
 		r.Rewrite.Host = rewrite.ParseHost(host)
 		o.planned("query", "method", "scheme")
 	})
-	o.section("request_headers", "Changes the headers that the upstream gets.", headerChanges(&r.Rewrite.Request))
+	headers := o.section("request_headers", "Changes the headers that the upstream gets; ${secret:NAME} in a value is replaced by that secret.", headerChanges(&r.Rewrite.Request))
 	o.section("response_headers", "Changes the headers that the client gets.", headerChanges(&r.Rewrite.Response))
-	if o.validate(r.Rewrite.Validate()) && validMatchers && !path.FitsPattern(r.Path) {
+	rule := r.Rewrite
+	rule.Request = withSecrets(rule.Request, func(name string) string {
+		if !federation.ValidName(name) {
+			headers.reject("secret "+federation.Quote(name), nameRule)
+		}
+		doc.secrets = append(doc.secrets, secretUse{name, headers.place()})
+		return "secret:" + name
+	})
+	if o.validate(rule.Validate()) && validMatchers && !path.FitsPattern(r.Path) {
 		field, found := "rewrite.strip_prefix", path.StripPrefix
 		if path.ReplacePrefix != nil {
 			field, found = "rewrite.replace_prefix.from", path.ReplacePrefix.From
@@ -92,13 +101,14 @@ func (r *Route) SampleRewrite() (path, upstream string, ok bool) {
 
 // warnIfHealthPathDiffers warns if a rewrite removes a prefix that the service's health path
 // has. The service would pass its probes and answer every request with 404.
-func (b *setBuilder) warnIfHealthPathDiffers(k *key, r *Route, healthPath string) {
+func (doc *draft) warnIfHealthPathDiffers(k *key, healthPath string) {
+	r := doc.route
 	path, upstream, ok := r.SampleRewrite()
 	withoutQuery, _, _ := strings.Cut(healthPath, "?")
 	if common := commonSegments(path, withoutQuery); ok && commonSegments(upstream, common) != common {
-		b.warn(k, fmt.Sprintf("a rewrite that removes %s, although the health_path of service %s begins with it (%s): %s becomes %s",
+		doc.warnings.add(k.place().problem(fmt.Sprintf("a rewrite that removes %s, although the health_path of service %s begins with it (%s): %s becomes %s",
 			federation.Quote(common), federation.Quote(r.Service), federation.Quote(healthPath), path, upstream),
-			"a rewrite to paths that the service serves")
+			"a rewrite to paths that the service serves"))
 	}
 }
 

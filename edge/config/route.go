@@ -27,15 +27,22 @@ type Route struct {
 	Retries  Retries
 	Hash     []policy.HashKey // overrides [ServicePolicy.Hash] unless it is nil
 	Rewrite  rewrite.Rule     // the keys rewrite, request_headers and response_headers
-	// File and Line locate the document. They are not part of the hash.
-	File string
-	Line int
+	// SharedWith names the workspaces whose routes may take some of this route's requests.
+	SharedWith workspaces
+	// Workspace, File and Line locate the document. They are not part of the hash.
+	Workspace, File string
+	Line            int
+
+	compiled *route.Compiled
+	matchers federation.Fingerprint // of canonicalMatchers
+	upstream place
 }
 
 // readRoute reads a bare route or the spec of a Route document.
-func (b *setBuilder) readRoute(doc *document) {
+func (b *setBuilder) readRoute(doc *draft) {
 	o := doc.spec
-	r := &Route{Route: route.Route{ID: doc.Name}, File: o.d.file, Line: o.node.Line}
+	r := &Route{Route: route.Route{ID: doc.Name}, Workspace: doc.workspace, File: o.d.file, Line: o.node.Line}
+	doc.route = r
 	o.text("host", &r.Host).otherwise("every host").doc("Host to match: a name, *.example.com for all its subdomains, or an IP address.")
 	o.text("path", &r.Path).otherwise("every path").
 		doc("Path to match: {id} is one segment, {id:[0-9]+} one that matches the expression, and /** at the end everything below.")
@@ -44,14 +51,17 @@ func (b *setBuilder) readRoute(doc *document) {
 	o.matchers("query", &r.Query, "Query parameters that requests must have: a list of conditions, or a mapping from names to values.")
 	o.integer("priority", &r.Priority, -route.MaxPriority, route.MaxPriority).
 		doc("If several routes match a request, the highest priority wins, and then the most specific route.")
-	service := b.readUpstream(o, r)
+	service := b.readUpstream(doc)
 	var tags string
 	o.choice("tags", &tags, "any", "trusted").or("any").doc("Whether x-release-tag is accepted from any client or only from trusted_proxies.")
 	if tags == "trusted" {
 		r.Tags = route.TagsTrusted
 	}
 	o.flag("explain", &r.Explain).doc("Answers x-gray-explain: 1 with x-gray-decision, which says where the request went and why.")
-	valid := o.validate(r.Validate())
+	o.sharedWith(&r.SharedWith).doc("Other workspaces whose routes may take some of this route's requests; * means all.")
+	compiled, err := r.Compile()
+	valid := o.validate(err)
+	r.compiled, r.matchers = compiled, federation.FingerprintOf("", 0, []byte(encode(r.canonicalMatchers())))
 
 	for _, readFilter := range routeFilters {
 		readFilter(r, o)
@@ -62,14 +72,25 @@ func (b *setBuilder) readRoute(doc *document) {
 	if balance := service.policy.Balance; hash.accepted() && r.Service != "" && balance != policy.ConsistentHash {
 		hash.reject(fmt.Sprintf("hash on service %s, whose balance is %s", federation.Quote(r.Service), balance), "a Service document with balance consistent-hash")
 	}
-	r.decodeRewrite(o, valid)
+	doc.decodeRewrite(valid)
 	o.planned("auth", "transcode", "mirror", "compression", "cache", "cohort", "fault")
 
 	if len(b.problems) == 0 {
-		b.warnIfShadowed(doc.nameKey, r)
-		b.warnIfHealthPathDiffers(o.child("rewrite"), r, service.HealthPath)
+		doc.warnIfHealthPathDiffers(o.child("rewrite"), service.HealthPath)
 	}
-	b.set.Routes = append(b.set.Routes, *r)
+}
+
+// linkRoute checks a route against those before it.
+func (b *setBuilder) linkRoute(doc *decoded) {
+	r := doc.route
+	if u := &r.Upstream; u.Kind == UpstreamDNS {
+		if cmp.Or(b.protocols[r.Service], u.Protocol) != u.Protocol {
+			b.problems.add(r.upstream.problem(federation.Quote(u.Text), "the scheme that other routes use for this host and port"))
+		}
+		b.protocols[r.Service] = u.Protocol
+	}
+	b.warnIfShadowed(doc)
+	b.set.Routes = append(b.set.Routes, r)
 }
 
 // matchers reads header or query matchers: a list of conditions with names, or a mapping
@@ -114,16 +135,15 @@ func decodeCondition(o *object, m *route.Match) {
 
 // warnIfShadowed warns if another route has the same matchers and priority. The route with
 // the smaller id then gets all requests.
-func (b *setBuilder) warnIfShadowed(name *key, r *Route) {
-	matchers := encode(r.canonicalMatchers())
-	winner, hidden := cmp.Or(b.matchers[matchers], name), name
-	if hidden.node.Value < winner.node.Value {
+func (b *setBuilder) warnIfShadowed(doc *decoded) {
+	winner, hidden := cmp.Or(b.matchers[doc.route.matchers], doc), doc
+	if hidden.Name < winner.Name {
 		winner, hidden = hidden, winner
 	}
-	b.matchers[matchers] = winner
+	b.matchers[doc.route.matchers] = winner
 	if hidden != winner {
-		b.warn(hidden, fmt.Sprintf("a route that never matches: %s (%s) matches the same requests",
-			federation.Quote(winner.node.Value), winner.location()), "another priority or other matchers")
+		b.warnings.add(hidden.name.problem(fmt.Sprintf("a route that never matches: %s (%s) matches the same requests",
+			federation.Quote(winner.Name), winner.name.location()), "another priority or other matchers"))
 	}
 }
 
@@ -133,7 +153,7 @@ func (r *Route) decodeTimeouts(o *object, s *service) {
 	for _, k := range o.timeouts(&r.Timeouts).children {
 		if o.d.describing {
 			k.value, k.defaultText = nil, "timeouts."+k.name+" of the service"
-		} else if s.timeouts != nil && s.timeouts.child(k.name).node != nil {
+		} else if slices.Contains(s.ownTimeouts, k.name) {
 			k.derivedFrom = Ref{KindService, s.Name}.String()
 		}
 	}
@@ -198,25 +218,23 @@ type UpstreamRef struct {
 // readUpstream reads a route's upstream and returns its service, or one with defaults if
 // there is no Service document. A URL whose host is a declared service means that service,
 // whatever its port.
-func (b *setBuilder) readUpstream(o *object, r *Route) *service {
+func (b *setBuilder) readUpstream(doc *draft) (s *service) {
 	const rule = "a service's name, or scheme://host:port without a path, where the scheme is http, https, h2c or h2"
+	o, r := doc.spec, doc.route
 	r.Upstream.Kind = UpstreamService
 	k := o.text("upstream", &r.Upstream.Text).required(rule).doc("Where requests go: a service's name, or a URL like http://host:port without a path.")
 	switch u, isURL := parseUpstreamURL(r.Upstream.Text); {
 	case !k.accepted():
 	case federation.ValidName(r.Upstream.Text):
-		if r.Service = r.Upstream.Text; b.services[r.Service] == nil {
-			b.rejectUndeclared(k, r.Service, "a Service document of that name, or a URL such as http://host:port")
+		if r.Service, s = r.Upstream.Text, b.findService(doc, r.Upstream.Text); s == nil {
+			b.rejectUndeclared(doc, k, r.Service, "a Service document of that name, or a URL such as http://host:port")
 		}
-	case !k.expect(isURL, rule):
-	case b.services[u.Host] != nil:
-		r.Service = u.Host
-	default:
-		r.Upstream, r.Service = u, net.JoinHostPort(u.Host, strconv.Itoa(int(u.Port)))
-		k.expect(cmp.Or(b.protocols[r.Service], u.Protocol) == u.Protocol, "the scheme that other routes use for this host and port")
-		b.protocols[r.Service] = u.Protocol
+	case k.expect(isURL, rule):
+		if r.Service, s = u.Host, b.findService(doc, u.Host); s == nil {
+			r.Upstream, r.Service, r.upstream = u, net.JoinHostPort(u.Host, strconv.Itoa(int(u.Port))), k.place()
+		}
 	}
-	return cmp.Or(b.services[r.Service], &service{Service: new(federation.Service), policy: DefaultServicePolicy()})
+	return cmp.Or(s, &service{Service: new(federation.Service), policy: DefaultServicePolicy()})
 }
 
 var upstreamSchemes = map[string]federation.Protocol{

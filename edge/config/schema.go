@@ -16,7 +16,8 @@ func bootstrapKeys() *key { return mode{describing: true}.readEmpty(new(Bootstra
 
 // documentKeys returns the tree of all keys of a kind of document.
 func documentKeys(kind Kind) (root *key) {
-	b := setBuilder{mode: mode{describing: true}, onRead: func(doc *document) { root = doc.root }}
+	b := newSetBuilder(mode{describing: true}, 0)
+	b.onRead = func(doc *draft) { root = doc.root }
 	_, _ = b.build([]File{{Data: fmt.Appendf(nil, "{kind: %s, spec: {}}", kind)}}) // required keys are missing
 	return root
 }
@@ -44,7 +45,7 @@ func DocumentsSchema() []byte {
 	id.name, bare.children = "id", append(bare.children, id)
 	definitions := schema{"document": document, "bareRoute": bare.mappingSchema(false)}
 	var kinds []schema
-	for _, kind := range []Kind{KindRoute, KindService, KindRelease} {
+	for _, kind := range allKinds() {
 		keys := documentKeys(kind)
 		definitions[string(kind)] = keys.child("spec").schema(false)
 		kinds = append(kinds, schema{

@@ -18,14 +18,19 @@ import (
 // service is a Service document, as the routes and releases that refer to it need it.
 type service struct {
 	*federation.Service
-	policy            ServicePolicy
-	nameKey, timeouts *key
-	releases          []*federation.Release // those read so far that cover the service
+	policy      ServicePolicy
+	workspace   string
+	sharedWith  workspaces
+	name        place
+	ownTimeouts []string // the keys of timeouts that the document sets
+	// contract encodes all that decoding a route or release reads of the service. While it stays
+	// the same, as when only the baseline's version changes, they need not be decoded again.
+	contract string
 }
 
-func (b *setBuilder) readService(doc *document) {
+func (doc *draft) readService() {
 	o := doc.spec
-	s := &service{Service: &federation.Service{Name: doc.Name}, policy: DefaultServicePolicy(), nameKey: doc.nameKey}
+	s := &service{Service: &federation.Service{Name: doc.Name}, policy: DefaultServicePolicy(), workspace: doc.workspace, name: doc.name}
 	o.optional("baseline", "Instances that get untagged requests; required once a release covers the service.", intoNew(&s.Baseline, decodeSelector))
 	o.optional("zone_capacity", "Total weight of instances that counts as a zone's full capacity; with less, other zones take some of its requests.", func(o *object) {
 		s.ZoneCapacity = make(map[string]int)
@@ -39,14 +44,15 @@ func (b *setBuilder) readService(doc *document) {
 	s.policy.decodeBalance(o)
 	o.section("limits", "How many concurrent requests this edge sends to the service.", s.policy.decodeLimits)
 	s.policy.decodeBreaker(o)
-	if timeouts := o.timeouts(&s.policy.Timeouts); timeouts.node != nil {
-		s.timeouts = timeouts
+	for _, k := range o.timeouts(&s.policy.Timeouts).children {
+		if k.node != nil {
+			s.ownTimeouts = append(s.ownTimeouts, k.name)
+		}
 	}
+	o.sharedWith(&s.sharedWith).doc("Other workspaces whose routes and releases may name this service; * means all.")
 	o.planned("health", "tls", "outlier_detection", "auth", "slow_start")
-	if b.names[doc.Ref] == doc.nameKey { // not a duplicate
-		b.services[s.Name], b.set.Policies[s.Name] = s, s.policy
-		b.set.Services = append(b.set.Services, s.Service)
-	}
+	s.contract = encode([]any{s.workspace, s.sharedWith, s.Baseline != nil, s.HealthPath, s.policy.Balance, s.policy.Timeouts, s.ownTimeouts})
+	doc.service = s
 }
 
 func (s *service) decodeProbe(o *object) {

@@ -158,13 +158,41 @@ type DocumentSettings struct {
 }
 
 // Settings returns the effective settings of all documents, sorted by kind and name. It decodes
-// the files again, because a running edge has no other use for the origins of values.
+// them again, because a running edge has no other use for the origins of values.
 func (d *Documents) Settings() (all []DocumentSettings) {
-	b := setBuilder{mode: mode{acceptOldNames: true}, onRead: func(doc *document) {
-		settings := slices.DeleteFunc(doc.spec.settings(doc.spec.field+"."), func(s Setting) bool { return s.Key == "id" })
-		all = append(all, DocumentSettings{doc.Ref, doc.root.d.file, doc.nameKey.position().Line, settings})
-	}}
-	_, _ = b.build(d.Files) // they were valid before
-	slices.SortFunc(all, func(a, b DocumentSettings) int { return compareRefs(a.Ref, b.Ref) })
+	if d.Files != nil {
+		b := newSetBuilder(mode{acceptOldNames: true}, 0)
+		b.onRead = func(doc *draft) { all = append(all, doc.settings()) }
+		_, _ = b.build(d.Files) // they were valid before
+	} else {
+		for ref := range d.byRef {
+			all = append(all, d.SettingsOf(ref))
+		}
+	}
+	slices.SortFunc(all, func(a, b DocumentSettings) int { return a.Compare(b.Ref) })
 	return all
+}
+
+// SettingsOf returns the effective settings of one document of a set from [Merge]. They are
+// empty if the set does not have it.
+func (d *Documents) SettingsOf(ref Ref) DocumentSettings {
+	known := d.byRef[ref]
+	if known == nil || known.text == "" {
+		return DocumentSettings{Ref: ref}
+	}
+	b := newSetBuilder(mode{}, 0)
+	for _, l := range known.lookups {
+		b.services[l.name] = l.found
+	}
+	doc := b.parse(&Document{Ref: ref, Workspace: known.workspace, Text: known.text})
+	if doc == nil {
+		return DocumentSettings{Ref: ref}
+	}
+	b.readSpec(doc)
+	return doc.settings()
+}
+
+func (doc *draft) settings() DocumentSettings {
+	settings := slices.DeleteFunc(doc.spec.settings(doc.spec.field+"."), func(s Setting) bool { return s.Key == "id" })
+	return DocumentSettings{doc.Ref, doc.name.file, doc.name.line, settings}
 }

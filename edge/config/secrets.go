@@ -1,0 +1,178 @@
+package config
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/filter/rewrite"
+	"github.com/grayfed/grayfed/federation"
+)
+
+// SecretReader returns the value of a secret. Its error completes "secret NAME, which ...".
+type SecretReader func(workspace, name string) (string, error)
+
+// ErrNoSecret is the error of a [SecretReader] for a secret that does not exist.
+var ErrNoSecret = errors.New("is not set")
+
+// ReadFile is the [SecretReader] for the files in Folder.
+func (s *Secrets) ReadFile(workspace, name string) (string, error) {
+	path := filepath.Join(s.Folder, workspace, name)
+	if s.Folder == "" || !exists(path) {
+		return "", ErrNoSecret
+	}
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // a pipe could block
+		return "", fmt.Errorf("is at %s, but not a regular file", path)
+	}
+	data, problems := readFile(path)
+	if problems != nil {
+		return "", fmt.Errorf("is at %s, but cannot be read (%s)", path, problems[0].Found)
+	}
+	return string(data), nil
+}
+
+// secretUse is a secret that a document names.
+type secretUse struct {
+	name string
+	at   place
+}
+
+// secretUser identifies a document with its content.
+type secretUser struct {
+	workspace string
+	digest    federation.Fingerprint
+}
+
+// resolved is what a document gets from its secrets.
+type resolved struct {
+	values  map[string]string // by name
+	headers rewrite.Headers   // of a route's requests
+	keyPair *tls.Certificate  // of a certificate
+}
+
+// WithSecrets returns the set with the values of the secrets that it names. If a secret cannot
+// be used, a document that previous has too keeps its previous values, and is listed in
+// StaleSecrets. For any other document that is a problem. No problem shows a value.
+// previous may be nil. The error is a [Problems].
+func (d *Documents) WithSecrets(read SecretReader, previous *Documents) (*Documents, error) {
+	next := *d
+	next.resolved, next.StaleSecrets = make(map[secretUser]*resolved, len(d.secretUsers)), nil
+	var problems Problems
+	for _, doc := range d.secretUsers {
+		user := secretUser{doc.workspace, doc.digest}
+		var before *resolved
+		if previous != nil {
+			before = previous.resolved[user]
+		}
+		now, problem := doc.resolve(read, before)
+		switch {
+		case problem != nil && before == nil:
+			problems.add(*problem)
+		case problem != nil:
+			now = before
+			next.StaleSecrets.add(*problem)
+		}
+		next.resolved[user] = now
+	}
+	if err := problems.sorted(); err != nil {
+		return nil, err
+	}
+	return &next, nil
+}
+
+// resolve reads the document's secrets. It returns before if they have not changed.
+func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Problem) {
+	r := &resolved{values: make(map[string]string)}
+	for _, use := range doc.secrets {
+		var err error
+		if r.values[use.name], err = read(doc.workspace, use.name); err != nil {
+			allowed := "a secret from grayfed secret set, or a file in secrets.folder of edge.yaml"
+			if doc.workspace == "" {
+				allowed = "a file in secrets.folder of edge.yaml"
+			}
+			return nil, new(use.at.problem(fmt.Sprintf("secret %s, which %s", federation.Quote(use.name), err), allowed))
+		}
+	}
+	if before != nil && maps.Equal(r.values, before.values) {
+		return before, nil
+	}
+	var err error
+	if c := doc.certificate; c != nil {
+		r.keyPair, err = c.keyPair(r.values[c.Secret])
+	} else {
+		r.headers = withSecrets(doc.route.Rewrite.Request, func(name string) string { return strings.TrimRight(r.values[name], "\r\n") })
+		if (rewrite.Rule{Request: r.headers}).Validate() != nil { // its error would quote the value
+			err = fmt.Errorf("a header's value: 1 to %d bytes of printable ASCII, no space at either end", rewrite.MaxValueLength)
+		}
+	}
+	if err != nil {
+		return nil, new(doc.secrets[0].at.problem("the value of secret "+oneOf(slices.Sorted(maps.Keys(r.values))), err.Error()))
+	}
+	return r, nil
+}
+
+var secretReference = regexp.MustCompile(`\$\$|\$\{secret:[^}]*\}`)
+
+// withSecrets returns a copy of the changes in which each ${secret:NAME} is replaced.
+func withSecrets(h rewrite.Headers, value func(name string) string) rewrite.Headers {
+	h.Set, h.Add = slices.Clone(h.Set), slices.Clone(h.Add)
+	for _, headers := range [][]rewrite.Header{h.Set, h.Add} {
+		for i := range headers {
+			headers[i].Value = secretReference.ReplaceAllStringFunc(headers[i].Value, func(reference string) string {
+				if name, ok := strings.CutPrefix(reference, "${secret:"); ok {
+					return strings.ReplaceAll(value(strings.TrimSuffix(name, "}")), "$", "$$")
+				}
+				return reference
+			})
+		}
+	}
+	return h
+}
+
+// SameSecrets reports whether two sets from WithSecrets use the same values in the same way.
+func (d *Documents) SameSecrets(other *Documents) bool { return maps.Equal(d.resolved, other.resolved) }
+
+// SecretUsers returns the documents that name a secret.
+func (d *Documents) SecretUsers(workspace, name string) (users []Ref) {
+	for _, doc := range d.secretUsers {
+		if doc.workspace == workspace && slices.ContainsFunc(doc.secrets, func(use secretUse) bool { return use.name == name }) {
+			users = append(users, doc.Ref)
+		}
+	}
+	return users
+}
+
+func (d *Documents) resolvedOf(ref Ref) *resolved {
+	if len(d.resolved) == 0 {
+		return nil
+	}
+	doc := d.byRef[ref]
+	return d.resolved[secretUser{doc.workspace, doc.digest}]
+}
+
+// KeyPair returns a certificate of a set from WithSecrets.
+func (d *Documents) KeyPair(c *Certificate) *tls.Certificate {
+	return d.resolvedOf(Ref{KindCertificate, c.Name}).keyPair
+}
+
+// Filters returns the settings of [Route.FilterChain], with the values of secrets if the set is
+// from WithSecrets.
+func (d *Documents) Filters(r *Route) (configs []filter.Config) {
+	for _, f := range r.FilterChain() {
+		if rule, ok := f.Config.(rewrite.Rule); ok {
+			if secrets := d.resolvedOf(Ref{KindRoute, r.ID}); secrets != nil {
+				rule.Request = secrets.headers
+				f.Config = rule
+			}
+		}
+		configs = append(configs, f.Config)
+	}
+	return configs
+}

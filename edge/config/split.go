@@ -1,0 +1,164 @@
+package config
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Split returns the documents in files, for [Merge], without decoding their specs. A document
+// keeps its text and comments unless it depends on the rest of its file, as in JSON or through
+// an alias. A text that one of known has is not parsed at all. The error is a [Problems].
+func Split(workspace string, files []File, known []Document) ([]Document, error) {
+	refs := make(map[string]Ref, len(known))
+	for i := range known {
+		refs[known[i].Text] = known[i].Ref
+	}
+	var all []Document
+	var problems Problems
+	for _, file := range files {
+		documents := splitText(file, refs)
+		if documents == nil {
+			documents = splitNodes(file, &problems)
+		}
+		all = append(all, documents...)
+	}
+	first := make(map[Ref]*Document, len(all))
+	for i := range all {
+		d := &all[i]
+		if d.Workspace = workspace; first[d.Ref] != nil {
+			problems.add(Problem{File: d.File, Line: d.Line, Found: fmt.Sprintf("%s %q again", d.Kind, d.Name),
+				Allowed: fmt.Sprintf("one (first at %s:%d)", first[d.Ref].File, first[d.Ref].Line)})
+		}
+		first[d.Ref] = d
+	}
+	return all, problems.sorted()
+}
+
+// splitText cuts a file into documents by its lines. It returns nil unless each part is one
+// document with a valid kind and name.
+func splitText(file File, known map[string]Ref) (documents []Document) {
+	if !utf8.Valid(file.Data) {
+		return nil
+	}
+	text := strings.ReplaceAll(strings.TrimPrefix(string(file.Data), "\ufeff"), "\r\n", "\n")
+	documents = cut(strings.TrimSuffix(text, "\n") + "\n")
+	for i := range documents {
+		d := &documents[i]
+		d.File = file.Name
+		if d.Ref = known[d.Text]; d.Kind != "" {
+			continue
+		}
+		node, isItem := parseOne(d.Text, d.Line)
+		if node == nil || isItem != (d.field != "") {
+			return nil
+		}
+		var problems Problems
+		doc := readDraft(mode{}.root(d.File, d.field, node, &problems))
+		if doc == nil || problems != nil {
+			return nil
+		}
+		d.Ref = doc.Ref
+	}
+	return documents
+}
+
+// cut divides text at each line "---", and a list at each item. Comments go with what follows
+// them, and are dropped if nothing does. It returns nil for other markers of YAML.
+func cut(text string) (parts []Document) {
+	var start, next, nextLine int // where this part begins, and where the next one would
+	offset, number, items, open := 0, 0, 0, false
+	for line := range strings.Lines(text) {
+		number++
+		content := strings.TrimLeft(line, " \t")
+		if content != "\n" && nextLine == 0 {
+			next, nextLine = offset, number
+		}
+		offset += len(line)
+		isItem := strings.HasPrefix(line, "- ") || line == "-\n"
+		switch {
+		case content == "\n" || line[0] == '#' || content[0] == '#' && !open:
+			continue
+		case strings.TrimRight(line, " \t\n") == "---":
+			nextLine, items, open = 0, 0, false
+			continue
+		case strings.HasPrefix(line, "---") || strings.HasPrefix(line, "...") || line[0] == '%' || strings.ContainsAny(line, "\r\u0085\u2028\u2029"):
+			return nil
+		case !open || isItem && items > 0:
+			start, open, parts = next, true, append(parts, Document{Line: nextLine})
+			if isItem {
+				parts[len(parts)-1].field = itemField("", items)
+				items++
+			}
+		}
+		parts[len(parts)-1].Text, nextLine = text[start:offset], 0
+	}
+	return parts
+}
+
+// parseOne returns the only document in text, which may be the only item of a list, or nil.
+// If firstLine is not 0, the lines are counted from it.
+func parseOne(text string, firstLine int) (node *yaml.Node, isItem bool) {
+	roots, problems := parseYAML(File{Data: []byte(text)})
+	if problems != nil || len(roots) != 1 {
+		return nil, false
+	}
+	shiftLines(roots[0], max(firstLine-1, 0))
+	if node = roots[0]; node.Kind != yaml.SequenceNode {
+		return node, false
+	} else if len(node.Content) != 1 {
+		return nil, false
+	}
+	return node.Content[0], true
+}
+
+func shiftLines(n *yaml.Node, by int) {
+	n.Line += by
+	for _, child := range n.Content {
+		shiftLines(child, by)
+	}
+}
+
+// splitNodes parses a whole file, and writes each document out again.
+func splitNodes(file File, problems *Problems) (documents []Document) {
+	roots, unreadable := parseYAML(file)
+	if problems.add(unreadable...); len(roots)+len(unreadable) == 0 {
+		problems.add(Problem{File: file.Name, Found: "no document", Allowed: atLeastOneDocument})
+	}
+	for _, root := range roots {
+		for field, n := range documentNodes(root) {
+			doc := readDraft(mode{}.root(file.Name, field, n, problems))
+			if doc == nil || doc.Name == "" {
+				continue
+			}
+			out := standalone(n)
+			if !isDocument(out) {
+				out = &yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{out}}
+			}
+			var text bytes.Buffer
+			encoder := yaml.NewEncoder(&text)
+			encoder.SetIndent(2)
+			if err := encoder.Encode(out); err != nil {
+				problems.add(doc.name.problem("a document that cannot be stored ("+err.Error()+")", "YAML or JSON"))
+			}
+			documents = append(documents, Document{Ref: doc.Ref, Text: text.String(), File: file.Name, Line: n.Line, field: field, node: n})
+		}
+	}
+	return documents
+}
+
+// standalone returns a copy of a node without aliases and comments, in block style.
+func standalone(n *yaml.Node) *yaml.Node {
+	n = resolve(n)
+	out := &yaml.Node{Kind: n.Kind, Tag: n.Tag, Value: n.Value}
+	if strings.ContainsAny(n.Value, "\n\r\u0085\u2028\u2029") {
+		out.Style = yaml.DoubleQuotedStyle
+	}
+	for _, child := range n.Content {
+		out.Content = append(out.Content, standalone(child))
+	}
+	return out
+}
