@@ -13,9 +13,11 @@ type Edge struct {
 	Peer string `json:"peer,omitempty"`
 	// Listeners has the "ip:port" of all its listeners, separated by spaces. These addresses
 	// get neither requests nor probes.
-	Listeners string     `json:"listeners,omitempty"`
-	DNSEntry  DNSEntry   `json:"entry,omitzero"`
-	Status    EdgeStatus `json:"status"`
+	Listeners string `json:"listeners,omitempty"`
+	// DocumentsInEtcd says that the edge follows the workspaces. Otherwise it reads files.
+	DocumentsInEtcd bool       `json:"documentsInEtcd,omitempty"`
+	DNSEntry        DNSEntry   `json:"entry,omitzero"`
+	Status          EdgeStatus `json:"status"`
 	// The rest is the state that the edge last reported by gossip.
 	Revision  int64    `json:"revision"`         // etcd revision applied
 	Clock     uint64   `json:"clock"`            // Lamport time
