@@ -5,6 +5,8 @@ import (
 
 	"github.com/grayfed/grayfed/edge/admin"
 	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/workspace"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -25,6 +27,7 @@ func (e *Edge) openAdmin(ctx context.Context) error {
 		Registry:         func() admin.Registry { return e.registry },
 		Status:           status{e},
 		Documents:        documents{e},
+		Workspaces:       func() *workspace.Manager { return e.workspaces },
 		Certificates:     e.certificates,
 		Explainer:        explainer{e},
 		Failover:         e.failoverStatus,
@@ -93,6 +96,10 @@ func (e *Edge) certificates() []api.Certificate {
 			list = append(list, api.Certificate{Listener: store.Name(), File: c.CertFile, NotAfter: c.NotAfter, Error: c.Rejected})
 		}
 	}
+	docs := e.config.Active()
+	for _, c := range docs.Certificates {
+		list = append(list, api.Certificate{Listener: "documents", File: "Certificate/" + c.Name, NotAfter: docs.KeyPair(c).Leaf.NotAfter.UTC()})
+	}
 	return list
 }
 
@@ -102,3 +109,5 @@ type documents struct{ edge *Edge }
 func (d documents) Services() []*federation.Service { return d.edge.config.Documents().Services }
 
 func (d documents) Releases() []*federation.Release { return d.edge.config.Documents().Releases }
+
+func (d documents) Files() []config.File { return d.edge.config.Documents().Files }

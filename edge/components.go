@@ -16,6 +16,7 @@ import (
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/gossip"
 	"github.com/grayfed/grayfed/registry"
+	"github.com/grayfed/grayfed/registry/bundle"
 	"github.com/grayfed/grayfed/registry/dns"
 	"github.com/grayfed/grayfed/registry/etcd"
 )
@@ -66,6 +67,7 @@ func (e *Edge) newRegistry(context.Context) error {
 		return err
 	}
 	e.opened.push("etcd client", client.Close)
+	e.bundles = bundle.NewStore(client, c.Prefix)
 	e.registry, err = registry.New(registry.Options{
 		Client: client, Prefix: c.Prefix, Self: e.self, PreviousIncarnations: e.previousIncarnations, Clock: e.clock,
 		Sink: e.catalog, Edges: e.addresses, Log: e.log, Registerer: e.metrics,

@@ -24,6 +24,7 @@ import (
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/reload"
+	"github.com/grayfed/grayfed/edge/workspace"
 	"github.com/grayfed/grayfed/failover"
 	"github.com/grayfed/grayfed/failover/controller"
 	"github.com/grayfed/grayfed/failover/dnsserver"
@@ -32,6 +33,7 @@ import (
 	"github.com/grayfed/grayfed/federation/guard"
 	"github.com/grayfed/grayfed/federation/members"
 	"github.com/grayfed/grayfed/registry"
+	"github.com/grayfed/grayfed/registry/bundle"
 	"github.com/grayfed/grayfed/registry/dns"
 )
 
@@ -47,27 +49,30 @@ type Edge struct {
 	previousIncarnations []uint64
 	opened               stops // closes the folder, sockets and clients that New opened
 
-	logs      *logging.Log
-	log       *slog.Logger       // logs.Logger
-	accessLog *observe.AccessLog // nil if it is off
-	metrics   *prometheus.Registry
-	events    *admin.Events
-	onPanic   func(component string) guard.Handler
+	logs           *logging.Log
+	log            *slog.Logger       // logs.Logger
+	accessLog      *observe.AccessLog // nil if it is off
+	metrics        *prometheus.Registry
+	requestMetrics *observe.Requests
+	events         *admin.Events
+	onPanic        func(component string) guard.Handler
 
-	clock     *federation.Clock
-	catalog   *federation.Catalog
-	members   *members.Set
-	addresses *addressguard.Guard
-	registry  *registry.Registry
-	gossip    *gossip.Gossip
-	monitor   *health.Monitor
-	gateway   *gateway.Gateway
-	forwarder *forward.Forwarder
-	upstreams *dns.Resolver
-	config    *reload.Reloader
-	admin     *admin.Server
-	failover  *controller.Controller // nil without a failover section
-	dnsServer *dnsserver.Server      // nil without a dns section
+	clock      *federation.Clock
+	catalog    *federation.Catalog
+	members    *members.Set
+	addresses  *addressguard.Guard
+	registry   *registry.Registry
+	gossip     *gossip.Gossip
+	monitor    *health.Monitor
+	gateway    *gateway.Gateway
+	forwarder  *forward.Forwarder
+	upstreams  *dns.Resolver
+	config     *reload.Reloader
+	bundles    *bundle.Store
+	workspaces *workspace.Manager // nil if the documents are files
+	admin      *admin.Server
+	failover   *controller.Controller // nil without a failover section
+	dnsServer  *dnsserver.Server      // nil without a dns section
 
 	data        dataListeners
 	peer        peerListener
@@ -105,6 +110,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 		e.newGossip,
 		e.openFailover,
 		e.loadDocuments,
+		e.loadWorkspaces,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, e.opened.run())
@@ -120,7 +126,7 @@ func newEdge(opts Options) *Edge {
 		bootstrap: b, version: opts.Version, now: opts.Now, reloads: opts.Reload, onPhase: opts.OnPhase,
 		self: federation.Edge{
 			ID: b.ID, Locality: federation.Locality{Cluster: b.Cluster, Zone: b.Zone, Region: b.Region},
-			Status: federation.EdgeAlive, Gossip: b.Gossip.Advertise,
+			Status: federation.EdgeAlive, Gossip: b.Gossip.Advertise, DocumentsInEtcd: b.DocumentsInEtcd,
 		},
 		logs: logging.New(opts.Output, b.Log.Format, b.Log.Level), events: admin.NewEvents(),
 		hasView: make(chan struct{}), announceNow: make(chan struct{}, 1), ejected: make(ejections),
@@ -169,6 +175,9 @@ func (e *Edge) Run(ctx context.Context) error {
 	g.start(&running, "catalog", e.followCatalog)
 	g.start(&running, "documents", e.config.Run)
 	g.start(&running, "last good documents", e.config.RetrySaving)
+	if e.workspaces != nil {
+		g.start(&running, "workspaces", e.workspaces.Run)
+	}
 	g.start(&running, "resolver", e.upstreams.Run)
 	g.start(&running, "admin API", e.admin.Run)
 	g.start(&running, "readiness", e.reportReady)
@@ -254,6 +263,9 @@ func (e *Edge) notReady() error {
 	case <-e.hasView:
 		return nil
 	default:
+		if e.workspaces != nil && e.workspaces.NotReady() != nil {
+			return e.workspaces.NotReady()
+		}
 		return errors.New("no full snapshot of the registry yet: etcd has not answered and none is cached")
 	}
 }

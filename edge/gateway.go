@@ -21,7 +21,8 @@ func (e *Edge) newGateway(context.Context) error {
 	for r := range route.RungCount {
 		rungs = append(rungs, route.Rung(r).String())
 	}
-	requests, err := observe.NewRequests(reg, rungs)
+	var err error
+	e.requestMetrics, err = observe.NewRequests(reg, rungs)
 	if err != nil {
 		return fmt.Errorf("register request metrics: %w", err)
 	}
@@ -41,7 +42,7 @@ func (e *Edge) newGateway(context.Context) error {
 		TrustedProxies: p.TrustedProxies,
 		Forwarded:      p.Forwarded,
 		Peers:          p.Peer.Address != "",
-		Requests:       requests,
+		Requests:       e.requestMetrics,
 		AccessLog:      e.accessLog,
 		Log:            e.log,
 		OnPanic:        e.onPanic("gateway"),

@@ -26,7 +26,7 @@ func TestIdleConnectionsHaveSmallStacks(t *testing.T) {
 	p.Log.Access = true // as by default
 	p.Listeners = []config.Listener{{
 		Name: "secure", Address: "127.0.0.1:0", MaxConnections: 1000,
-		TLS: &config.ListenTLS{Certificates: []config.Certificate{{CertFile: ca.certFile, KeyFile: ca.keyFile}}},
+		TLS: &config.ListenTLS{Certificates: []config.CertificateFiles{{CertFile: ca.certFile, KeyFile: ca.keyFile}}},
 	}}
 	r := start(t, p)
 	r.ready()

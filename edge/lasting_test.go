@@ -231,7 +231,7 @@ func TestBodiesThatMoveAreNotCut(t *testing.T) {
 	tune := func(p *config.Bootstrap) {
 		p.Listeners = []config.Listener{{
 			Name: "secure", Address: "127.0.0.1:0", MaxConnections: 1000, HTTP2: true,
-			TLS: &config.ListenTLS{Certificates: []config.Certificate{{CertFile: f.ca.certFile, KeyFile: f.ca.keyFile}}},
+			TLS: &config.ListenTLS{Certificates: []config.CertificateFiles{{CertFile: f.ca.certFile, KeyFile: f.ca.keyFile}}},
 		}}
 		if !*soak {
 			p.Listen.Timeouts.Body, p.Listen.Timeouts.Write, p.Listen.Timeouts.Idle = limit, limit, limit

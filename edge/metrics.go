@@ -34,6 +34,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("grayfed_edge_ready", "1 while the edge is ready for requests.", oneIf[e.notReady() == nil], nil)
 	gauge("grayfed_config_valid", "1 while the newest documents and edge.yaml are valid, 0 while the edge keeps previous ones.", oneIf[e.config.Valid()], nil)
 	gauge("grayfed_config_info", "Always 1; the label is the hash of the active documents.", 1, labels{"hash": e.config.Documents().Hash})
+	docs := e.config.Active()
+	for _, c := range docs.Certificates {
+		gauge("grayfed_certificate_expiration_timestamp_seconds", "Unix time at which a certificate in use expires.",
+			int(docs.KeyPair(c).Leaf.NotAfter.Unix()), labels{"name": "documents", "file": "Certificate/" + c.Name})
+	}
 	for protocol, s := range e.data.codecStats() {
 		for state, n := range map[string]int{"idle": s.Idle, "active": s.Active} {
 			gauge("grayfed_client_connections", "Open client connections.", n, labels{"protocol": protocol, "state": state})

@@ -139,7 +139,7 @@ func TestEveryPairOfProtocols(t *testing.T) {
 	p.Upstream.TLS.CAFile = ca.certFile
 	p.Listeners = []config.Listener{{
 		Name: "secure", Address: "127.0.0.1:0", MaxConnections: 1000, HTTP2: true,
-		TLS: &config.ListenTLS{Certificates: []config.Certificate{{CertFile: ca.certFile, KeyFile: ca.keyFile}}},
+		TLS: &config.ListenTLS{Certificates: []config.CertificateFiles{{CertFile: ca.certFile, KeyFile: ca.keyFile}}},
 	}, {
 		Name: "redirect", Address: "127.0.0.1:0", MaxConnections: 1000, RedirectHTTPS: 8443,
 	}}

@@ -2,6 +2,8 @@ package edge
 
 import (
 	"context"
+	"crypto/tls"
+	"slices"
 
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/health"
@@ -27,7 +29,25 @@ func (e *Edge) activate(docs *config.Documents) error {
 	e.monitor.SetChecks(healthChecks(docs))
 	e.monitor.SetLanes(docs.Services, docs.Releases)
 	e.upstreams.SetUpstreams(upstreamsOf(docs))
+	e.serveCertificates(docs)
 	return nil
+}
+
+// serveCertificates passes the documents of kind Certificate to the listeners.
+func (e *Edge) serveCertificates(docs *config.Documents) {
+	byHost := make(map[string][]*tls.Certificate)
+	for _, c := range docs.Certificates {
+		for _, host := range c.Hosts {
+			byHost[host] = append(byHost[host], docs.KeyPair(c))
+		}
+	}
+	for _, store := range e.data.stores {
+		store.SetHosts(byHost)
+	}
+	serves := func(l config.Listener) bool { return l.TLS != nil && l.TLS.FromDocuments }
+	if len(byHost) > 0 && !slices.ContainsFunc(e.bootstrap.DataListeners(), serves) {
+		e.log.Warn("documents have certificates, but no listener serves them; set tls.from_documents in edge.yaml")
+	}
 }
 
 func (e *Edge) activateSettings(logLevel string, shutdown config.Shutdown) {

@@ -31,7 +31,7 @@ func startWhole(t testing.TB, documents string, tune func(*config.Bootstrap), pr
 	p.Upstream.TLS.CAFile = w.ca.certFile
 	p.Listeners = []config.Listener{{
 		Name: "secure", Address: "127.0.0.1:0", MaxConnections: 1000, HTTP2: true,
-		TLS: &config.ListenTLS{Certificates: []config.Certificate{{CertFile: w.ca.certFile, KeyFile: w.ca.keyFile}}},
+		TLS: &config.ListenTLS{Certificates: []config.CertificateFiles{{CertFile: w.ca.certFile, KeyFile: w.ca.keyFile}}},
 	}}
 	p.Health.PanicThreshold = 0 // what is ejected gets nothing
 	if tune != nil {

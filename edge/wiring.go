@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
@@ -79,17 +80,21 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 			e.announce(snap)
 		}
 	}
-	synced := e.registry.Ready()
+	awaited := []<-chan struct{}{e.registry.Ready(), nil} // in turn; nil is never ready
+	if e.workspaces != nil {
+		awaited = slices.Insert(awaited, 1, e.workspaces.Ready())
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-subscription.C():
 			propagate()
-		case <-synced:
-			synced = nil
-			propagate()
-			close(e.hasView)
+		case <-awaited[0]:
+			if awaited = awaited[1:]; awaited[0] == nil {
+				propagate()
+				close(e.hasView)
+			}
 		case <-e.announceNow:
 			e.announce(e.catalog.Snapshot())
 		case now := <-ticker.C:

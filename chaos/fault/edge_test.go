@@ -55,7 +55,7 @@ func newOneZone(t *testing.T) (*oneZone, *api.Client) {
 	pair(t, files, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
 	p.Listeners = []config.Listener{{
 		Name: "tls", Address: "127.0.0.1:0", MaxConnections: 10,
-		TLS: &config.ListenTLS{Certificates: []config.Certificate{files}},
+		TLS: &config.ListenTLS{Certificates: []config.CertificateFiles{files}},
 	}}
 	p.Registration.AllowedCIDRs = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")} // as by default
 	p.Etcd.Endpoints = []string{etcd}

@@ -236,5 +236,5 @@ func pair(t testing.TB, files config.Certificate, notBefore, notAfter time.Time)
 
 // pairIn names a certificate's files.
 func pairIn(folder string) config.Certificate {
-	return config.Certificate{CertFile: filepath.Join(folder, "edge.crt"), KeyFile: filepath.Join(folder, "edge.key")}
+	return config.CertificateFiles{CertFile: filepath.Join(folder, "edge.crt"), KeyFile: filepath.Join(folder, "edge.key")}
 }

@@ -25,6 +25,7 @@ var mayImport = map[string][]string{
 	"federation/guard":         {},
 	"federation/gossip":        {"federation", "federation/wait", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
 	"registry":                 {"federation", "federation/wait", "registry/disk", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
+	"registry/bundle":          {"federation", "federation/wait", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
 	"registry/disk":            {"federation", "go.etcd.io/etcd/api/v3"},
 	"registry/etcd":            {"federation/wait", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3", "go.uber.org/zap", "google.golang.org/grpc"},
 	"registry/dns":             {"federation", "federation/guard", "federation/wait", "github.com/miekg/dns"},
@@ -56,7 +57,7 @@ var mayImport = map[string][]string{
 	"edge/api":       {"federation"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
-	"edge/admin":          {"edge/api", "edge/certs", "edge/exchange", "edge/codec", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
+	"edge/admin":          {"edge/api", "edge/certs", "edge/config", "edge/workspace", "edge/exchange", "edge/codec", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
 	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "edge/forward/policy", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "federation/wait", "github.com/hashicorp/consul/api"},
@@ -80,6 +81,7 @@ var mayImport = map[string][]string{
 	// What package edge assembles, in addition to the request path.
 	"edge/addressguard":   {"edge/config", "federation", "federation/members", "federation/wait"},
 	"edge/logging":        {"federation/guard"},
+	"edge/workspace":      {"edge/api", "edge/config", "edge/exchange", "edge/route", "federation", "federation/consistency", "federation/wait", "registry/bundle"},
 	"edge/reload":         {"edge/api", "edge/config", "federation", "federation/wait"},
 	"failover/controller": {"edge/api", "edge/route", "failover", "failover/*", "federation", "federation/gossip", "federation/members", "federation/wait"},
 	"federation/members":  {"federation"},

@@ -36,8 +36,16 @@ func (s *Server) authenticate(r *request) error {
 
 // authorize returns an error if the role of the token does not allow the request.
 func (r *request) authorize() error {
-	if r.endpoint.write && !r.token.write {
-		return forbidden(api.ProblemRole, "this token may only read; "+r.Method+" needs one with the role write or register")
+	switch t, e := &r.token, r.endpoint; {
+	case t.write || !e.write:
+	case !e.workspace:
+		return forbidden(api.ProblemRole, "this token may only read instances; "+r.Method+" needs one with the role write or register")
+	case t.workspaces == nil:
+		return forbidden(api.ProblemRole, "this token may only read; this needs one with the role write")
+	case !slices.Contains(t.workspaces, r.vars["workspace"]):
+		return forbidden(api.ProblemRole, "this token is only for the workspaces "+strings.Join(t.workspaces, ", "))
+	case t.diffOnly && !e.dryRun:
+		return forbidden(api.ProblemRole, "this token may only show differences; this needs one with the role write")
 	}
 	// If the path names no service, the role register may only call health checks.
 	if services := r.token.services; services != nil && !r.endpoint.health && !slices.Contains(services, r.vars["service"]) {

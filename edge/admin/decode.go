@@ -19,24 +19,26 @@ import (
 )
 
 // readBody returns the JSON body of a request, which may be empty.
-func (s *Server) readBody(r *request) ([]byte, error) {
+func (s *Server) readBody(r *request) ([]byte, error) { return s.readBodyOf(r, api.MaxBody) }
+
+func (s *Server) readBodyOf(r *request, limit int64) ([]byte, error) {
 	body, ok := r.Body.(*bodyReader)
 	if !ok {
 		return nil, nil
 	}
-	tooLarge := plainProblem(http.StatusRequestEntityTooLarge, fmt.Sprintf("allowed: a body of at most %d bytes", api.MaxBody))
-	if r.ContentLength > api.MaxBody {
+	tooLarge := plainProblem(http.StatusRequestEntityTooLarge, fmt.Sprintf("allowed: a body of at most %d bytes", limit))
+	if r.ContentLength > limit {
 		return nil, tooLarge
 	}
 	s.bodies.add(body, 1, (*bodyReader).stop)
-	data, err := io.ReadAll(io.LimitReader(body, api.MaxBody+1))
+	data, err := io.ReadAll(io.LimitReader(body, limit+1))
 	switch evicted := !s.bodies.remove(body); {
 	case err != nil && evicted:
 		return nil, problem(http.StatusServiceUnavailable, api.ProblemUnavailable, "Request Body Too Slow", fmt.Sprintf(
 			"%d other requests were sending their bodies, and this one had taken the longest: try again", maxBodies))
 	case err != nil:
 		return nil, badBody("the body is incomplete: " + err.Error())
-	case len(data) > api.MaxBody:
+	case int64(len(data)) > limit:
 		return nil, tooLarge
 	case len(data) == 0:
 		return nil, nil

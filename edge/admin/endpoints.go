@@ -8,6 +8,7 @@ import (
 
 	"github.com/gorilla/mux"
 
+	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -16,6 +17,8 @@ type endpoint struct {
 	method    string // GET includes HEAD
 	path      string
 	write     bool // needs the role write or register
+	workspace bool // a token for the workspace in the path may write
+	dryRun    bool // a token with the role diff may call it
 	health    bool // is also served by the health listener
 	public    bool // needs no token on the admin listener
 	heartbeat bool // counts as a heartbeat of the instance
@@ -46,6 +49,7 @@ func (r *request) key() federation.Key {
 // allEndpoints returns the operations that openapi.json describes.
 func allEndpoints() []endpoint {
 	const instance = "/v1/services/{service}/instances/{id}"
+	const workspace = "/v1/workspaces/{workspace}"
 	return []endpoint{
 		{method: http.MethodGet, path: "/v1/federation", serve: (*Server).getFederation},
 		{method: http.MethodGet, path: "/v1/services", serve: (*Server).getServices},
@@ -62,6 +66,18 @@ func allEndpoints() []endpoint {
 		{method: http.MethodGet, path: "/v1/releases/{name}", serve: (*Server).getRelease},
 		{method: http.MethodGet, path: "/v1/routes", serve: (*Server).getRoutes},
 		{method: http.MethodGet, path: "/v1/config", serve: (*Server).getConfig},
+		{method: http.MethodGet, path: "/v1/documents", serve: (*Server).getDocuments},
+		{method: http.MethodGet, path: "/v1/workspaces", serve: inEtcd(getWorkspaces)},
+		{method: http.MethodPost, path: workspace + "/diff", write: true, workspace: true, dryRun: true, serve: propose(api.ActionDiff)},
+		{method: http.MethodPost, path: workspace + "/apply", write: true, workspace: true, serve: propose(api.ActionApply)},
+		{method: http.MethodPost, path: workspace + "/rollback", write: true, workspace: true, serve: propose(api.ActionRollback)},
+		{method: http.MethodPost, path: workspace + "/resolve", write: true, workspace: true, serve: propose(api.ActionResolve)},
+		{method: http.MethodGet, path: workspace + "/history", serve: inEtcd(getHistory)},
+		{method: http.MethodGet, path: workspace + "/history/{generation}", serve: inEtcd(getProgress)},
+		{method: http.MethodGet, path: workspace + "/secrets", serve: inEtcd(getSecrets)},
+		{method: http.MethodPut, path: workspace + "/secrets/{name}", write: true, workspace: true, serve: inEtcd(putSecret)},
+		{method: http.MethodDelete, path: workspace + "/secrets/{name}", write: true, workspace: true, serve: inEtcd(deleteSecret)},
+		{method: http.MethodPost, path: workspace + "/reencrypt", write: true, workspace: true, serve: inEtcd(postReencrypt)},
 		{method: http.MethodPost, path: "/v1/explain", serve: (*Server).postExplain},
 		{method: http.MethodGet, path: "/v1/events", serve: (*Server).getEvents},
 		{method: http.MethodGet, path: "/v1/failover", serve: (*Server).getFailover},

@@ -5,17 +5,25 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
 )
 
-func (s *Server) getInstanceHistory(r *request) (any, error) {
+// historyLimit returns the query parameter limit.
+func (r *request) historyLimit() (int, error) {
 	text := cmp.Or(r.URL.Query().Get("limit"), strconv.Itoa(api.DefaultHistoryLimit))
 	limit, err := strconv.Atoi(text)
 	if err != nil || limit < 1 || limit > api.MaxHistoryLimit {
-		return nil, plainProblem(http.StatusBadRequest, fmt.Sprintf("limit: found %s, allowed 1 to %d", federation.Quote(text), api.MaxHistoryLimit))
+		return 0, plainProblem(http.StatusBadRequest, fmt.Sprintf("limit: found %s, allowed 1 to %d", federation.Quote(text), api.MaxHistoryLimit))
+	}
+	return limit, nil
+}
+
+func (s *Server) getInstanceHistory(r *request) (any, error) {
+	limit, err := r.historyLimit()
+	if err != nil {
+		return nil, err
 	}
 	if r.token.services != nil {
 		// The registry serves one call at a time. A service must not fill its queue and lock operators out.
@@ -26,11 +34,8 @@ func (s *Server) getInstanceHistory(r *request) (any, error) {
 		defer s.historyReaders.Delete(r.token.hash)
 	}
 	history, err := s.opts.Registry().History(r.Context(), r.key(), limit)
-	if !r.token.write || r.token.services != nil {
-		// With its hash, a lesser role could guess a weak token offline.
-		for n, change := range history.Changes {
-			history.Changes[n].Author, _, _ = strings.Cut(change.Author, " token ")
-		}
+	for n := range history.Changes {
+		r.token.redact(&history.Changes[n].Author)
 	}
 	return history, err
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/workspace"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/guard"
 	"github.com/grayfed/grayfed/registry"
@@ -45,6 +47,8 @@ type Documents interface {
 	Releases() []*federation.Release // by name
 	// Config returns the settings below a key, or those of a document; all for "".
 	Config(key string) api.Config
+	// Files returns the files of the active documents, if they are not from etcd.
+	Files() []config.File
 }
 
 // Explainer routes a request without sending it. The request is valid, and has a method and a
@@ -60,9 +64,11 @@ type Options struct {
 	// CertFile and KeyFile are PEM files, reloaded when they change. Without them there is no TLS.
 	CertFile, KeyFile string
 	// TokensFile has one bearer token per line, and is reloaded when it changes: "read TOKEN",
-	// "write TOKEN" or "register SERVICE[,SERVICE...] TOKEN". The last allows all operations on
-	// the instances of these services only. A token has 16 to 512 printable characters. Lines that
-	// begin with # are comments. Without a file, all callers except web pages may do everything.
+	// "write TOKEN", or a role with a list of names before the token. "register SERVICES" allows
+	// all operations on the instances of these services only. "write WORKSPACES" may read all and
+	// change these workspaces, and "diff WORKSPACES" may read all and plan changes of them. A token
+	// has 16 to 512 printable characters. Lines that begin with # are comments. Without a file,
+	// all callers except web pages may do everything.
 	TokensFile string
 	// HealthAddress, if set, serves /healthz, /readyz and /v1/failover/check without TLS and
 	// tokens.
@@ -80,6 +86,8 @@ type Options struct {
 	Registry  func() Registry
 	Status    Status
 	Documents Documents
+	// Workspaces is first called during Run. It is nil, or returns nil, if the documents are files.
+	Workspaces func() *workspace.Manager
 	// Certificates returns the certificates of the data and peer listeners. It may be nil.
 	Certificates func() []api.Certificate
 	Explainer    Explainer

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/registry"
 )
@@ -340,7 +341,9 @@ func (s *state) setReady(reason error) {
 	s.reason = reason
 }
 
-func (s *state) Clock() uint64            { return 4711 }
+func (s *state) Clock() uint64        { return 4711 }
+func (s *state) Files() []config.File { return nil }
+
 func (s *state) Documents() api.Documents { return api.Documents{Hash: "abc"} }
 func (s *state) SettingsError() string    { return "edge.yaml:1:1" }
 func (s *state) Failover() api.Failover   { return failoverState }

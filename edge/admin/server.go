@@ -36,6 +36,7 @@ type Server struct {
 	scrape      http.Handler // of /metrics
 
 	historyReaders sync.Map // hashes of the register tokens with a history request in progress
+	proposers      sync.Map // by the hash of a token: a 1-buffered channel, full while it has a proposal in memory
 
 	engine      *codec.Engine
 	api, health *listener // nil before Open; health also without address

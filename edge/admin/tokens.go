@@ -44,6 +44,17 @@ type role struct {
 	write bool
 	// services limits the caller to the instances of these services; nil: no limit.
 	services []string
+	// workspaces are those that a caller without write may change or, with diffOnly, plan changes of.
+	workspaces []string
+	diffOnly   bool
+}
+
+// redact removes the hash of the token from an author, unless the caller may do everything. With
+// the hash, a lesser role could guess a weak token offline.
+func (r role) redact(author *string) {
+	if !r.write || r.services != nil {
+		*author, _, _ = strings.Cut(*author, " token ")
+	}
 }
 
 func openTokens(path string, log *slog.Logger) (*tokens, error) {
@@ -130,7 +141,7 @@ func parseTokens(data []byte) ([]token, error) {
 	return list, nil
 }
 
-var errRole = errors.New(`allowed "read TOKEN", "write TOKEN" or "register SERVICE[,SERVICE...] TOKEN"`)
+var errRole = errors.New(`allowed "read TOKEN", "write TOKEN", "register SERVICE[,SERVICE...] TOKEN", or write or diff with "WORKSPACE[,WORKSPACE...] TOKEN"`)
 
 // parseRole reads the words before a token.
 func parseRole(words []string) (role, error) {
@@ -139,16 +150,19 @@ func parseRole(words []string) (role, error) {
 		return role{}, nil
 	case len(words) == 1 && words[0] == "write":
 		return role{write: true}, nil
-	case len(words) != 2 || words[0] != "register":
+	case len(words) != 2 || !slices.Contains([]string{"register", "write", "diff"}, words[0]):
 		return role{}, errRole
 	}
-	services := strings.Split(words[1], ",")
-	for n, service := range services {
-		if !federation.ValidName(service) {
-			return role{}, fmt.Errorf("the name of service %d is not valid; %w", n+1, errRole)
+	names := strings.Split(words[1], ",")
+	for n, name := range names {
+		if !federation.ValidName(name) {
+			return role{}, fmt.Errorf("name %d in the list is not valid; %w", n+1, errRole)
 		}
 	}
-	return role{write: true, services: services}, nil
+	if words[0] == "register" {
+		return role{write: true, services: names}, nil
+	}
+	return role{workspaces: names, diffOnly: words[0] == "diff"}, nil
 }
 
 // find looks a token up in constant time, by comparing all hashes.

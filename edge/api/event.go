@@ -45,6 +45,11 @@ const (
 	// configuration; Detail has the hash or what is wrong.
 	EventDocumentsApplied  EventType = "documents.applied"
 	EventDocumentsRejected EventType = "documents.rejected"
+	// EventWorkspaceChanged: Generation of Workspace has the new state Status. Detail has the
+	// message, or why it was reverted.
+	EventWorkspaceChanged EventType = "workspace.changed"
+	// EventSecretChanged: the secret in Detail was set or deleted, as Status says.
+	EventSecretChanged EventType = "secret.changed"
 	// EventSettingsRejected: edge.yaml was invalid at a reload; Detail has what is wrong.
 	// EventSettingsApplied ends it.
 	EventSettingsRejected EventType = "settings.rejected"
@@ -83,6 +88,10 @@ type Event struct {
 	// Stamp identifies the reported write, and SupersededBy the write that won over it.
 	Stamp        federation.Stamp `json:"stamp,omitzero"`
 	SupersededBy federation.Stamp `json:"superseded_by,omitzero"`
+	// Workspace, Generation and Author are set for changes of documents in etcd.
+	Workspace  string `json:"workspace,omitempty"`
+	Generation int64  `json:"generation,omitempty"`
+	Author     string `json:"author,omitempty"`
 	// Detail is a human-readable description.
 	Detail string `json:"detail,omitempty"`
 }

@@ -18,19 +18,28 @@ type names struct {
 
 // newNames indexes certificates. The first one and others for its name are the fallback.
 func newNames(certificates []*tls.Certificate) *names {
-	n := &names{byName: make(map[string][]*tls.Certificate)}
+	byName := make(map[string][]*tls.Certificate)
 	for _, certificate := range certificates {
 		for _, name := range certificate.Leaf.DNSNames {
 			name = strings.ToLower(name)
-			n.byName[name] = append(n.byName[name], certificate)
+			byName[name] = append(byName[name], certificate)
 		}
 	}
-	for _, list := range n.byName {
-		slices.SortStableFunc(list, func(a, b *tls.Certificate) int { return keyRank(a) - keyRank(b) })
+	n := sortedNames(byName)
+	if len(certificates) == 0 {
+		return n
 	}
 	n.fallback = certificates[:1]
 	if own := certificates[0].Leaf.DNSNames; len(own) > 0 {
 		n.fallback = n.byName[strings.ToLower(own[0])]
+	}
+	return n
+}
+
+func sortedNames(byName map[string][]*tls.Certificate) *names {
+	n := &names{byName: make(map[string][]*tls.Certificate, len(byName))}
+	for name, list := range byName {
+		n.byName[name] = slices.SortedStableFunc(slices.Values(list), func(a, b *tls.Certificate) int { return keyRank(a) - keyRank(b) })
 	}
 	return n
 }
@@ -42,16 +51,20 @@ func keyRank(c *tls.Certificate) int {
 	return 0
 }
 
-// pick returns the certificate for the exact server name, else for its wildcard, else the
-// fallback.
-func (n *names) pick(hello *tls.ClientHelloInfo) *tls.Certificate {
-	name := strings.ToLower(strings.TrimSuffix(hello.ServerName, "."))
+// find returns the certificates for the exact server name, else for its wildcard, else nil.
+func (n *names) find(serverName string) []*tls.Certificate {
+	name := strings.ToLower(strings.TrimSuffix(serverName, "."))
 	list := n.byName[name]
 	if dot := strings.IndexByte(name, '.'); list == nil && dot > 0 {
 		list = n.byName["*"+name[dot:]]
 	}
-	if list == nil {
-		list = n.fallback
+	return list
+}
+
+// pick returns the first certificate whose key type the client supports, or nil if there are none.
+func pick(list []*tls.Certificate, hello *tls.ClientHelloInfo) *tls.Certificate {
+	if len(list) == 0 {
+		return nil // the client gets the alert unrecognized_name
 	}
 	if len(list) > 1 {
 		// The name is already matched. Only check which key types the client supports.

@@ -30,7 +30,9 @@ const (
 type Options struct {
 	// Name is the name of the listener, for metrics and logs.
 	Name string
-	// Pairs must not be empty. The first is for clients that send no server name or an unknown
+	// AcceptsHosts says that the store gets more certificates from [Store.SetHosts].
+	AcceptsHosts bool
+	// Pairs must not be empty without AcceptsHosts. The first is for clients that send no server name or an unknown
 	// one. A name may have several certificates with different key types.
 	Pairs []Pair
 	// ClientCAFile is a PEM file with the CAs of clients. It is required unless ClientAuth is
@@ -49,7 +51,7 @@ type Options struct {
 }
 
 func (o *Options) validate() error {
-	if len(o.Pairs) == 0 {
+	if len(o.Pairs) == 0 && !o.AcceptsHosts {
 		return errors.New("a certificate store needs at least one certificate")
 	}
 	seen := make(map[string]bool)
@@ -80,6 +82,7 @@ type Store struct {
 	opts   Options
 	config *tls.Config
 	names  atomic.Pointer[names]
+	hosts  atomic.Pointer[names]      // from SetHosts
 	mutual atomic.Pointer[tls.Config] // config with the current CAs; nil without client certificates
 }
 
@@ -91,6 +94,7 @@ func New(opts Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{opts: opts}
+	s.hosts.Store(new(names))
 	s.watcher = watcher{name: opts.Name, log: opts.Log, interval: opts.Interval, apply: s.swap}
 	if err := s.load(opts.Pairs, opts.ClientCAFile, opts.Now, opts.Registerer); err != nil {
 		return nil, err
@@ -106,7 +110,15 @@ func (s *Store) newConfig() *tls.Config {
 	clientAuth := map[ClientAuth]tls.ClientAuthType{ClientAuthRequest: tls.VerifyClientCertIfGiven, ClientAuthRequire: tls.RequireAndVerifyClientCert}
 	return &tls.Config{
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return s.names.Load().pick(hello), nil
+			files := s.names.Load()
+			list := files.find(hello.ServerName)
+			if list == nil {
+				list = s.hosts.Load().find(hello.ServerName)
+			}
+			if list == nil {
+				list = files.fallback
+			}
+			return pick(list, hello), nil
 		},
 		ClientAuth:   clientAuth[s.opts.ClientAuth],
 		MinVersion:   tls.VersionTLS12,
@@ -126,6 +138,14 @@ func modernSuites() []uint16 {
 		tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 		tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
 		tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
+	}
+}
+
+// SetHosts replaces the certificates for the names that the files do not cover, if the store
+// accepts them. The names are in lower case, exact or "*.example.com".
+func (s *Store) SetHosts(byName map[string][]*tls.Certificate) {
+	if s.opts.AcceptsHosts {
+		s.hosts.Store(sortedNames(byName))
 	}
 }
 

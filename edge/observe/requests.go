@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
 // Requests are the metrics of requests, by route, subset, rung and class of
@@ -31,15 +33,6 @@ type seriesKey struct{ route, subset string }
 // no status has "none".
 var classes = [...]string{"none", "1xx", "2xx", "3xx", "4xx", "5xx"}
 
-// buckets are the upper bounds of the latency histogram.
-var buckets = [...]time.Duration{
-	250 * time.Microsecond, 500 * time.Microsecond,
-	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
-	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
-	time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
-}
-
 // maxRungs is the most rungs that fit into the second cache line of [RequestSeries].
 const maxRungs = 6
 
@@ -54,8 +47,8 @@ type RequestSeries struct {
 	retries   atomic.Uint64
 	rungs     uint64 // how many have a name
 
-	slower [len(buckets) + 1 - 7]atomic.Uint64   // the other buckets; the last is +Inf
-	others [len(classes)][maxRungs]atomic.Uint64 // except 2xx
+	slower [len(federation.LatencyBounds) + 1 - 7]atomic.Uint64 // the other buckets; the last is +Inf
+	others [len(classes)][maxRungs]atomic.Uint64                // except 2xx
 }
 
 // class2xx is the index in classes.
@@ -136,7 +129,7 @@ func (s *RequestSeries) Observe(rung uint8, status int, d time.Duration) {
 		rung = 0
 	}
 	n := 0
-	for n < len(buckets) && d > buckets[n] {
+	for n < len(federation.LatencyBounds) && d > federation.LatencyBounds[n] {
 		n++
 	}
 	s.requests(int(rung), class).Add(1)
@@ -146,6 +139,27 @@ func (s *RequestSeries) Observe(rung uint8, status int, d time.Duration) {
 
 // Retried counts n attempts beyond the first.
 func (s *RequestSeries) Retried(n int) { s.retries.Add(uint64(max(n, 0))) }
+
+// Traffic returns the requests so far by route, without the routes that had none.
+func (m *Requests) Traffic() map[string]federation.Traffic {
+	const class4xx, class5xx = 4, 5
+	routes := make(map[string]federation.Traffic)
+	for key, s := range m.allSeries() {
+		var t federation.Traffic
+		for rung := range m.rungs { // before the buckets, so that errors do not exceed requests
+			t.ClientErrors += s.requests(rung, class4xx).Load()
+			t.ServerErrors += s.requests(rung, class5xx).Load()
+		}
+		for n := len(t.Slower); n > 0; n-- {
+			t.Requests += s.bucket(n).Load()
+			t.Slower[n-1] = t.Requests
+		}
+		if t.Requests += s.bucket(0).Load(); t.Requests > 0 {
+			routes[key.route] = routes[key.route].Add(t)
+		}
+	}
+	return routes
+}
 
 // Describe implements [prometheus.Collector].
 func (m *Requests) Describe(out chan<- *prometheus.Desc) {
@@ -189,13 +203,13 @@ func (m *Requests) collect(out chan<- prometheus.Metric, key seriesKey, s *Reque
 	}
 	counter(m.retries, s.retries.Load(), key.route, key.subset)
 
-	cumulative := make(map[float64]uint64, len(buckets))
+	cumulative := make(map[float64]uint64, len(federation.LatencyBounds))
 	var count uint64
-	for n, bound := range buckets {
+	for n, bound := range federation.LatencyBounds {
 		count += s.bucket(n).Load()
 		cumulative[bound.Seconds()] = count
 	}
-	count += s.bucket(len(buckets)).Load()
+	count += s.bucket(len(federation.LatencyBounds)).Load()
 	if count > 0 {
 		sum := time.Duration(s.nanos.Load()).Seconds()
 		metric, err := prometheus.NewConstHistogram(m.durations, count, sum, cumulative, key.route, key.subset)

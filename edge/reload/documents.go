@@ -3,6 +3,7 @@
 package reload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,8 @@ type Options struct {
 
 // Reloader holds the active documents and settings.
 type Reloader struct {
-	// Source delivers new documents. It may be replaced before Run.
+	// Source delivers new documents. It may be replaced before Run. It is nil if the documents
+	// are in etcd: package workspace then calls Activate and SetProblem.
 	Source *config.PathSource
 
 	opts              Options
@@ -48,6 +50,9 @@ type Reloader struct {
 	settings          atomic.Pointer[Settings]
 	applied, rejected prometheus.Counter
 	lastGoodPath      string
+
+	applying sync.Mutex        // held while documents from files are applied
+	wanted   *config.Documents // applying; the newest files; nil if they are invalid
 
 	mu      sync.Mutex
 	unsaved *config.LastGood // nil once it is saved
@@ -68,66 +73,112 @@ func New(opts Options) (*Reloader, error) {
 		Name: "grayfed_config_reloads_total", Help: "Sets of documents that were applied or rejected.",
 	}, []string{"outcome"})
 	r := &Reloader{
-		Source: config.NewPathSource(b.Documents, config.DefaultPollInterval),
-		opts:   opts, lastGoodPath: filepath.Join(b.DataDir, "documents.json"),
+		opts: opts, lastGoodPath: filepath.Join(b.DataDir, "documents.json"),
 		applied: reloads.WithLabelValues("applied"), rejected: reloads.WithLabelValues("rejected"),
 	}
 	r.settings.Store(&Settings{Active: b.Settings})
 	r.documents.Store(&Documents{})
+	if b.DocumentsInEtcd {
+		if _, err := r.activateLastGood(); err == nil {
+			return r, nil
+		}
+		empty, _ := config.Merge(nil, nil) // it is valid
+		r.documents.Store(&Documents{Documents: empty})
+		return r, opts.Activate(empty)
+	}
+	r.Source = config.NewPathSource(b.Documents, config.DefaultPollInterval)
 	problem := r.apply(config.ReadDocuments(b.Documents))
 	if problem == nil {
-		r.Source.Known = r.Documents().Documents
+		r.Source.Known = r.Active()
 		return r, nil
 	}
-	last, err := config.ReadLastGood(r.lastGoodPath)
+	last, err := r.activateLastGood()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, problem
-	}
-	if err == nil {
-		err = r.activate(last.Documents, last.Applied)
-	}
-	if err != nil {
+	} else if err != nil {
 		return nil, fmt.Errorf("%w\n%s: the last good configuration cannot be used either: %s", problem, r.lastGoodPath, config.Summary(err))
 	}
 	r.reject(problem, last.Source)
 	return r, nil
 }
 
+// activateLastGood activates the last good documents that came from files.
+func (r *Reloader) activateLastGood() (*config.LastGood, error) {
+	last, err := config.ReadLastGood(r.lastGoodPath)
+	if err != nil {
+		return nil, err
+	}
+	docs, err := last.Documents.WithSecrets(r.opts.Bootstrap.Secrets.ReadFile, nil)
+	if err != nil {
+		return nil, err
+	}
+	return last, r.Activate(docs, last.Applied)
+}
+
+// Active returns the active documents without their status.
+func (r *Reloader) Active() *config.Documents { return r.Documents().Documents }
+
 // Documents returns the active documents.
 func (r *Reloader) Documents() *Documents { return r.documents.Load() }
 
-// Run applies each new set of documents until ctx ends.
+// Run applies each new set of documents from files until ctx ends. Each second it also reads the
+// files of their secrets again.
 func (r *Reloader) Run(ctx context.Context) error {
-	return r.Source.Watch(ctx, func(docs *config.Documents, err error) {
+	if r.Source == nil {
+		return nil
+	}
+	deliver := func(docs *config.Documents, err error) {
 		if err := r.apply(docs, err); err != nil {
 			r.reject(err, "")
 		}
+	}
+	var secrets sync.WaitGroup
+	defer secrets.Wait()
+	secrets.Go(func() {
+		for r.opts.Bootstrap.Secrets.Folder != "" && wait.Sleep(ctx, time.Second) {
+			r.applying.Lock()
+			if r.wanted != nil {
+				deliver(r.wanted, nil)
+			}
+			r.applying.Unlock()
+		}
+	})
+	return r.Source.Watch(ctx, func(docs *config.Documents, err error) {
+		r.applying.Lock()
+		defer r.applying.Unlock()
+		deliver(docs, err)
 	})
 }
 
 // apply activates documents that were read without an error, and saves them for the next start.
 func (r *Reloader) apply(docs *config.Documents, readErr error) error {
-	if readErr != nil {
+	if r.wanted = docs; readErr != nil {
 		return readErr
 	}
-	if active := r.Documents(); active.Documents != nil && active.Hash == docs.Hash {
-		r.documents.Store(&Documents{Documents: docs, Applied: active.Applied})
-		r.logWarnings(docs.Warnings, active.Warnings)
-		if active.Problem != nil {
-			r.opts.Log.Info("configuration is valid again and the same as the active one", "config", docs.Hash)
-			r.opts.Publish(api.Event{Type: api.EventDocumentsApplied, Detail: docs.Hash})
-		}
-		return nil
-	}
-	applied := r.opts.Now().UTC()
-	if err := r.activate(docs, applied); err != nil {
+	before := r.Documents()
+	docs, err := docs.WithSecrets(r.opts.Bootstrap.Secrets.ReadFile, before.Documents)
+	if err != nil {
 		return err
 	}
-	r.mu.Lock()
-	r.unsaved = &config.LastGood{Documents: docs, Source: r.opts.Bootstrap.Documents, Applied: applied}
-	r.mu.Unlock()
-	if err := r.SaveLastGood(); err != nil {
-		r.opts.Log.Warn("configuration is active, but could not be saved for the next start; trying again", "error", err)
+	applied := r.opts.Now().UTC()
+	if err := r.Activate(docs, applied); err != nil {
+		return err
+	}
+	same := before.Documents != nil && before.Hash == docs.Hash
+	if !same {
+		r.mu.Lock()
+		r.unsaved = &config.LastGood{Documents: docs, Source: r.opts.Bootstrap.Documents, Applied: applied}
+		r.mu.Unlock()
+		if err := r.SaveLastGood(); err != nil {
+			r.opts.Log.Warn("configuration is active, but could not be saved for the next start; trying again", "error", err)
+		}
+	}
+	if docs.StaleSecrets != nil {
+		return docs.StaleSecrets
+	}
+	if r.SetProblem(nil); same && before.Problem != nil {
+		r.opts.Log.Info("configuration is valid again and the same as the active one", "config", docs.Hash)
+		r.opts.Publish(api.Event{Type: api.EventDocumentsApplied, Detail: docs.Hash})
 	}
 	return nil
 }
@@ -152,16 +203,25 @@ func (r *Reloader) RetrySaving(ctx context.Context) error {
 	return nil
 }
 
-func (r *Reloader) activate(docs *config.Documents, applied time.Time) error {
+// Activate puts documents into effect, unless they mean the same as the active ones. If it fails,
+// nothing has changed. Calls of Activate and SetProblem must not overlap.
+func (r *Reloader) Activate(docs *config.Documents, applied time.Time) error {
+	old := r.Documents()
+	known := cmp.Or(old.Documents, &config.Documents{})
+	if known.Hash == docs.Hash && known.SameSecrets(docs) {
+		r.documents.Store(&Documents{docs, cmp.Or(old.Applied, applied), old.Problem})
+		r.logWarnings(docs.Warnings, known.Warnings)
+		return nil
+	}
 	if err := r.opts.Activate(docs); err != nil {
 		return fmt.Errorf("apply documents: %w", err)
 	}
-	old := r.documents.Swap(&Documents{Documents: docs, Applied: applied})
+	r.documents.Store(&Documents{docs, applied, old.Problem})
 	r.applied.Inc()
 	changes := config.Diff(old.Documents, docs)
 	r.opts.Log.Info("configuration active", "config", docs.Hash, "routes", len(docs.Routes), "services", len(docs.Services),
 		"releases", len(docs.Releases), "added", len(changes.Added), "changed", len(changes.Changed), "removed", len(changes.Removed))
-	r.logWarnings(docs.Warnings, nil)
+	r.logWarnings(docs.Warnings, known.Warnings)
 	r.checkBaselines(docs.Services)
 	r.opts.Publish(api.Event{Type: api.EventDocumentsApplied, Detail: docs.Hash})
 	return nil
@@ -196,15 +256,28 @@ func (r *Reloader) checkBaselines(services []*federation.Service) {
 	}
 }
 
+// SetProblem records why newer documents are not active. nil ends that.
+func (r *Reloader) SetProblem(problem error) { r.setProblem(problem) }
+
+// setProblem reports whether the problem is new.
+func (r *Reloader) setProblem(problem error) bool {
+	active := r.Documents()
+	if fmt.Sprint(active.Problem) == fmt.Sprint(problem) {
+		return false
+	}
+	if r.documents.Store(&Documents{active.Documents, active.Applied, problem}); problem != nil {
+		r.rejected.Inc()
+	}
+	return true
+}
+
 // reject reports each problem of the newest documents once. lastGoodSource is set if the edge
 // is starting with its last good documents, and says where they were read from.
 func (r *Reloader) reject(problem error, lastGoodSource string) {
-	active := r.Documents()
-	if active.Problem != nil && active.Problem.Error() == problem.Error() {
+	if !r.setProblem(problem) {
 		return
 	}
-	r.documents.Store(&Documents{active.Documents, active.Applied, problem})
-	r.rejected.Inc()
+	active := r.Documents()
 	log := r.opts.Log.With("problem", config.Summary(problem), "check", "grayfed validate "+r.opts.Bootstrap.Documents,
 		"config", active.Hash, "applied", active.Applied, "age", r.opts.Now().Sub(active.Applied).Round(time.Second).String())
 	if lastGoodSource != "" {

@@ -26,9 +26,11 @@ func (r *Reloader) Reload(reloadSecrets func()) {
 	changed := r.reloadSettings()
 	reloadSecrets()
 	before := r.Documents()
-	r.Source.Reload()
+	if r.Source != nil {
+		r.Source.Reload()
+	}
 	docs := r.Documents()
-	if docs == before && docs.Problem != nil {
+	if docs.Problem != nil && before.Problem != nil && docs.Problem.Error() == before.Problem.Error() {
 		r.opts.Log.Warn("documents are still invalid, keeping the active ones", "problem", config.Summary(docs.Problem), "config", docs.Hash)
 	}
 	if r.Valid() {

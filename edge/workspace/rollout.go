@@ -1,0 +1,170 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/registry/bundle"
+)
+
+// takeOverAfter is how long other edges leave a decision to the edge that wrote the generation.
+const takeOverAfter = 300 * time.Millisecond
+
+// edgeProgress returns what each edge runs of a workspace, sorted by edge.
+func edgeProgress(w *bundle.Workspace, edges []Edge) []api.EdgeProgress {
+	g := &w.Pointer.Generation
+	all := make([]api.EdgeProgress, 0, len(edges))
+	for _, e := range edges {
+		r, reported := w.Reports[e.ID]
+		p := api.EdgeProgress{Edge: e.ID, Zone: e.Zone, Generation: r.Generation, Status: api.EdgeWaiting}
+		_, want := g.ActiveIn(e.Zone)
+		// A generation that is reverted need not have been seen.
+		seen := reported && (r.Seen == g.ID || g.State == federation.GenerationReverted)
+		switch {
+		case e.Down:
+			p.Status = api.EdgeDown
+		case !e.Follows:
+			p.Status, p.Generation = api.EdgeFolder, 0
+		case r.Held && r.Seen == g.ID:
+			p.Status, p.Error = api.EdgeHeld, r.Error
+		case r.Error != "" && r.Seen == g.ID && (g.State != federation.GenerationReverted || r.Bundle != want):
+			p.Status, p.Error = api.EdgeRejected, r.Error
+		case seen && r.Bundle == want:
+			p.Status = api.EdgeCurrent
+		}
+		all = append(all, p)
+	}
+	slices.SortFunc(all, func(a, b api.EdgeProgress) int { return cmp.Compare(a.Edge, b.Edge) })
+	return all
+}
+
+// edgesThatAre returns the ids of the edges with a status, in a zone or, for "", in all.
+func edgesThatAre(status, zone string, edges []api.EdgeProgress) (ids []string) {
+	for _, e := range edges {
+		if e.Status == status && (zone == "" || e.Zone == zone) {
+			ids = append(ids, e.Edge)
+		}
+	}
+	return ids
+}
+
+// decide returns the next state of a generation in progress, or nil if it stays. inState is how
+// long it has had its state, and reachable how much of that time etcd has answered without a break.
+func decide(w *bundle.Workspace, edges []Edge, inState, reachable time.Duration, analysis Analysis) *federation.Generation {
+	g, progress := w.Pointer.Generation, edgeProgress(w, edges)
+	become := func(state federation.GenerationState, format string, args ...any) *federation.Generation {
+		g.State, g.Reason = state, shorten(fmt.Sprintf(format, args...))
+		return &g
+	}
+	for _, e := range progress {
+		if e.Status == api.EdgeRejected {
+			return become(federation.GenerationReverted, "edge %s rejected it: %s", e.Edge, e.Error)
+		}
+	}
+	zone := ""
+	if g.State == federation.GenerationTrial {
+		zone = g.Zone
+	}
+	silent := append(edgesThatAre(api.EdgeWaiting, zone, progress), edgesThatAre(api.EdgeHeld, zone, progress)...)
+	timedOut := len(silent) > 0 && reachable >= time.Duration(g.Timeout)
+	if timedOut && !g.KeepOnTimeout {
+		return become(federation.GenerationReverted, "edge %s did not confirm it within %s", strings.Join(silent, ", "), time.Duration(g.Timeout))
+	}
+	if g.State == federation.GenerationPending {
+		if len(silent) > 0 && !timedOut {
+			return nil
+		}
+		g.State, g.Silent = federation.GenerationApplied, silent
+		return &g
+	}
+	harmful, summary, requests := judge(w, edges, analysis)
+	switch runs := len(edgesThatAre(api.EdgeCurrent, zone, progress)) > 0; {
+	case harmful:
+		return become(federation.GenerationReverted, "zone %s got worse: %s", zone, summary)
+	case !runs && (len(silent) == 0 || timedOut):
+		return become(federation.GenerationReverted, "no edge of zone %s is left to try it", zone)
+	case inState < time.Duration(g.For) || len(silent) > 0 && !timedOut:
+		return nil
+	case requests < uint64(g.MinRequests):
+		return become(federation.GenerationReverted, "zone %s got %d requests in %s, and %d are required", zone, requests, time.Duration(g.For), g.MinRequests)
+	}
+	return become(federation.GenerationPending, "zone %s ran it for %s: %s", zone, time.Duration(g.For), summary)
+}
+
+// judge adds up the reports of a trial. It has the analysis look at the affected routes, where a
+// small harm shows, and at all routes of the workspace.
+func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, summary string, requests uint64) {
+	var zone, others bundle.Measurement
+	add := func(sum *bundle.Window, more bundle.Window) {
+		sum.Before, sum.During = sum.Before.Add(more.Before), sum.During.Add(more.During)
+	}
+	for _, e := range edges {
+		if r := w.Reports[e.ID]; r.Trial != nil && r.Seen == w.Pointer.ID {
+			sum := &others
+			if e.Zone == w.Pointer.Zone {
+				sum = &zone
+			}
+			add(&sum.Workspace, r.Trial.Workspace)
+			add(&sum.Routes, r.Trial.Routes)
+		}
+	}
+	if harmful, summary = analysis.Judge(zone.Routes, others.Routes); harmful {
+		summary = "on the changed routes, " + summary
+	} else {
+		harmful, summary = analysis.Judge(zone.Workspace, others.Workspace)
+	}
+	return harmful, summary, zone.Workspace.During.Requests
+}
+
+// drive moves the generations in progress to their next state. All edges decide alike, and the
+// compare-and-swap lets one of them write.
+func (m *Manager) drive(ctx context.Context) {
+	due := make(map[federation.Fingerprint]time.Time) // by pointer: since when a decision is open
+	m.await(ctx, func(snap *snapshot) bool {
+		still := make(map[federation.Fingerprint]time.Time)
+		for name, w := range snap.Workspaces {
+			p := &w.Pointer
+			if !p.InProgress() || m.state.Load().workspace(name).held {
+				continue
+			}
+			inState := time.Since(snap.since[name])
+			next := decide(w, m.opts.Edges(), inState, min(inState, time.Since(snap.recovered)), m.opts.Analysis)
+			if next == nil {
+				continue
+			}
+			since := cmp.Or(due[p.Fingerprint], time.Now())
+			if still[p.Fingerprint] = since; since.After(time.Now()) || p.Edge != m.self && time.Since(since) < takeOverAfter {
+				continue
+			}
+			if err := m.advance(ctx, p, next); err == nil || errors.Is(err, bundle.ErrConflict) {
+				still[p.Fingerprint] = time.Now().Add(time.Second) // until the watch shows it
+			}
+		}
+		due = still
+		return false
+	})
+}
+
+func (m *Manager) advance(ctx context.Context, from *bundle.Pointer, next *federation.Generation) error {
+	if err := m.store.Advance(ctx, from, next); err != nil {
+		return err
+	}
+	m.metrics.generations.WithLabelValues(string(next.State)).Inc()
+	log := m.opts.Changes.With("workspace", next.Workspace, "generation", next.Number, "author", next.Author)
+	switch {
+	case next.State == federation.GenerationReverted:
+		log.Warn("change reverted, the previous generation is active again", "reason", next.Reason, "active", next.Previous)
+	case next.Silent != nil:
+		log.Warn("change applied, but some edges have not confirmed it", "edges", next.Silent)
+	case next.State == federation.GenerationPending:
+		log.Info("trial passed, sending the change to all zones", "result", next.Reason)
+	}
+	return nil
+}
