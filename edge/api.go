@@ -59,7 +59,7 @@ func (s status) Registry() api.Registry {
 		Synced:     r.Synced,
 		FromCache:  r.FromCache,
 		StaleSince: r.StaleSince,
-		LagMS:      r.Lag.Milliseconds(),
+		ViewAgeMS:  r.ViewAge.Milliseconds(),
 		Registered: r.Registered,
 		Owned:      r.Owned,
 		Orphans:    r.Orphans,

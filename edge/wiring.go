@@ -119,7 +119,7 @@ func (e *Edge) announce(snap *federation.Snapshot) {
 		Clock:    e.clock.Now(),
 		Digest:   snap.Digest.String(),
 		Config:   e.config.Documents().Hash,
-		Lag:      e.registry.Status().Lag,
+		ViewAge:  e.registry.Status().ViewAge,
 	}
 	if e.failover != nil {
 		state.DNSWeight, state.EntryState, state.ConsulStale = e.failover.Announcement()
@@ -127,7 +127,7 @@ func (e *Edge) announce(snap *federation.Snapshot) {
 	e.gossip.SetState(state)
 	self := e.self
 	self.Revision, self.Clock, self.Digest = state.Revision, state.Clock, state.Digest
-	self.Config, self.Lag, self.DNSWeight, self.EntryState = state.Config, federation.Duration(state.Lag), state.DNSWeight, state.EntryState
+	self.Config, self.ViewAge, self.DNSWeight, self.EntryState = state.Config, federation.Duration(state.ViewAge), state.DNSWeight, state.EntryState
 	self.ConsulStale = state.ConsulStale
 	e.members.Observe(self)
 }

@@ -23,7 +23,7 @@ type Edge struct {
 	Clock     uint64   `json:"clock"`            // Lamport time
 	Digest    string   `json:"digest"`           // its Snapshot.Digest
 	Config    string   `json:"config,omitempty"` // hash of its documents
-	Lag       Duration `json:"-"`                // how long its registry view is behind
+	ViewAge   Duration `json:"-"`                // since etcd last confirmed its view of the registry
 	DNSWeight int      `json:"-"`                // weight of its entry in DNS; 0: it is out of service
 	// EntryState is the state of its DNS entry.
 	EntryState EntryState `json:"-"`

@@ -52,7 +52,7 @@ func TestColdStartWithoutEtcd(t *testing.T) {
 		t.Errorf("edge b is %+v", e)
 	}
 	s := a.Status()
-	if !s.FromCache || s.Synced || s.StaleSince.IsZero() || s.Owned != 1 || s.Lag <= 0 {
+	if !s.FromCache || s.Synced || s.StaleSince.IsZero() || s.Owned != 1 || s.ViewAge <= 0 {
 		t.Errorf("status %+v", s)
 	}
 	if err := a.Heartbeat(ctx, key("u1")); err != nil {

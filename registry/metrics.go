@@ -43,7 +43,7 @@ func newMetrics(reg prometheus.Registerer, r *Registry) error {
 		return 0
 	}
 	gauge("grayfed_registry_revision", "etcd revision of this edge's view.", func(s Status) float64 { return float64(s.Revision) })
-	gauge("grayfed_registry_view_age_seconds", "Time since etcd confirmed the view.", func(s Status) float64 { return s.Lag.Seconds() })
+	gauge("grayfed_registry_view_age_seconds", "Time since etcd confirmed the view.", func(s Status) float64 { return s.ViewAge.Seconds() })
 	gauge("grayfed_registry_stale", "1 while etcd does not confirm the view.", func(s Status) float64 { return flag(!s.Synced || !s.StaleSince.IsZero()) })
 	gauge("grayfed_registry_registered", "1 while this edge holds its lease.", func(s Status) float64 { return flag(s.Registered) })
 	gauge("grayfed_registry_instances", "Registered instances.", func(s Status) float64 { return float64(s.Instances) })

@@ -166,7 +166,7 @@ type Status struct {
 	FromCache  bool // the sink has the snapshot of an earlier process
 	Revision   int64
 	StaleSince time.Time     // when etcd last confirmed the view; zero while the view is fresh
-	Lag        time.Duration // since etcd last confirmed the view
+	ViewAge    time.Duration // since etcd last confirmed the view
 	Err        string        // the last error of an ongoing outage
 	Registered bool          // this edge holds its lease
 	Instances  int
@@ -194,9 +194,9 @@ func (r *Registry) Status() Status {
 	s.Revision, s.Instances, s.Owned = r.view.Revision, len(r.view.instances), len(r.view.heartbeats)
 	s.Orphans, s.Stale = r.view.orphans, r.view.stale
 	if !r.state.confirmed.IsZero() {
-		s.Lag = max(0, time.Since(r.state.confirmed))
+		s.ViewAge = max(0, time.Since(r.state.confirmed))
 	}
-	if s.Lag > 3*r.timing.Progress || s.FromCache {
+	if s.ViewAge > 3*r.timing.Progress || s.FromCache {
 		s.StaleSince = r.state.confirmed
 	}
 	return s

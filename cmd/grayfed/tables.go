@@ -23,16 +23,16 @@ func federationTable(f *api.Federation) string {
 		if id == f.Edge {
 			id += "*"
 		}
-		lag := ""
+		age := ""
 		if e.Status == "alive" { // otherwise the value is outdated
-			lag = milliseconds(e.LagMS)
+			age = milliseconds(e.ViewAgeMS)
 		}
 		rows = append(rows, []string{
 			id, e.Zone, e.Region, e.Status, strconv.FormatInt(e.Revision, 10), strconv.FormatUint(e.Clock, 10),
-			short(e.Digest), short(e.Config), lag,
+			short(e.Digest), short(e.Config), age,
 		})
 	}
-	head := []string{"EDGE", "ZONE", "REGION", "STATUS", "REVISION", "CLOCK", "DIGEST", "CONFIG", "LAG"}
+	head := []string{"EDGE", "ZONE", "REGION", "STATUS", "REVISION", "CLOCK", "DIGEST", "CONFIG", "VIEW AGE"}
 	lines := []string{
 		formatTable(head, rows, "no edge is known"),
 		fmt.Sprintf("* this edge knows %s, %d unhealthy, and owns %d", count(f.Instances, "instance"), f.Unhealthy, f.Registry.Owned),
@@ -47,7 +47,7 @@ func federationTable(f *api.Federation) string {
 	case r.FromCache:
 		lines = append(lines, "its view is cached from an earlier run: etcd has not answered since it started")
 	case !r.StaleSince.IsZero():
-		lines = append(lines, "its view is stale: etcd last confirmed it "+milliseconds(r.LagMS)+" ago")
+		lines = append(lines, "its view is stale: etcd last confirmed it "+milliseconds(r.ViewAgeMS)+" ago")
 	}
 	if f.Registry.Error != "" {
 		lines = append(lines, "etcd: "+f.Registry.Error)

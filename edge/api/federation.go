@@ -40,11 +40,11 @@ type Edge struct {
 	Admin       string `json:"admin,omitempty"` // URL of its API
 	Peer        string `json:"peer,omitempty"`  // host:port of its listener for other edges
 	// The edge's last report about itself.
-	Revision int64  `json:"revision"`
-	Clock    uint64 `json:"clock"`
-	Digest   string `json:"digest"`
-	Config   string `json:"config"` // hash of its documents
-	LagMS    int64  `json:"lag_ms"` // how long ago etcd confirmed its view
+	Revision  int64  `json:"revision"`
+	Clock     uint64 `json:"clock"`
+	Digest    string `json:"digest"`
+	Config    string `json:"config"`      // hash of its documents
+	ViewAgeMS int64  `json:"view_age_ms"` // how long ago etcd confirmed its view
 }
 
 // Registry is the state of the edge's connection to etcd.
@@ -55,7 +55,7 @@ type Registry struct {
 	FromCache bool `json:"from_cache"`
 	// StaleSince is when etcd last confirmed the view; absent while fresh.
 	StaleSince time.Time `json:"stale_since,omitzero"`
-	LagMS      int64     `json:"lag_ms"`
+	ViewAgeMS  int64     `json:"view_age_ms"`
 	// Registered: the edge holds its own lease, so it takes registrations.
 	Registered bool `json:"registered"`
 	// Owned counts the instances whose heartbeats this edge tracks.

@@ -29,7 +29,7 @@ func samples() map[string][]byte {
 	b := statusMessage{
 		origin: testOrigin, seq: 3, version: 9, count: 2, hash: 1 << 63,
 		State: State{
-			Revision: 42, Clock: 17, Digest: "abcd", Config: "c0ffee", Lag: 5 * time.Millisecond,
+			Revision: 42, Clock: 17, Digest: "abcd", Config: "c0ffee", ViewAge: 5 * time.Millisecond,
 			DNSWeight: 35, EntryState: federation.EntryInService, ConsulStale: true,
 		},
 	}
@@ -57,7 +57,7 @@ func TestMessagesComeBackAsTheyWere(t *testing.T) {
 	body := func(name string) []byte { return samples()[name][headerLength:] }
 	b, err := decode[statusMessage](body("status"))
 	if err != nil || b.Revision != 42 || b.Clock != 17 || b.Digest != "abcd" || b.Config != "c0ffee" ||
-		b.Lag != 5*time.Millisecond || b.version != 9 || b.count != 2 || b.hash != 1<<63 || b.leaving || b.DNSWeight != 35 || b.EntryState != federation.EntryInService || !b.ConsulStale || b.origin != testOrigin || b.seq != 3 {
+		b.ViewAge != 5*time.Millisecond || b.version != 9 || b.count != 2 || b.hash != 1<<63 || b.leaving || b.DNSWeight != 35 || b.EntryState != federation.EntryInService || !b.ConsulStale || b.origin != testOrigin || b.seq != 3 {
 		t.Errorf("status %+v, %v", b, err)
 	}
 	if b, err := decode[statusMessage](body("leaving")); err != nil || !b.leaving || b.EntryState != federation.EntryLeaving {
@@ -156,7 +156,7 @@ func TestMalformedMessages(t *testing.T) {
 		"number of 11 bytes": appendBytes(origin, tagStatusSeq, bytes.Repeat([]byte{0xff}, 11)),
 		"trailing in number": appendBytes(origin, tagStatusSeq, []byte{1, 1}),
 		"negative revision":  appendNumber(appendNumber(origin, tagStatusSeq, 1), tagStatusRevision, 1<<63),
-		"endless lag":        appendNumber(appendNumber(origin, tagStatusSeq, 1), tagStatusLag, 1<<62),
+		"endless view age":   appendNumber(appendNumber(origin, tagStatusSeq, 1), tagStatusViewAge, 1<<62),
 		"control in digest":  appendText(appendNumber(origin, tagStatusSeq, 1), tagStatusDigest, "a\nb"),
 		"long digest":        appendText(appendNumber(origin, tagStatusSeq, 1), tagStatusDigest, string(long)),
 		"length beyond end":  append(append([]byte(nil), origin...), 9, 0xff, 0xff, 0x03),

@@ -13,14 +13,14 @@ type State struct {
 	Clock       uint64
 	Digest      string // at most 128 bytes
 	Config      string // at most 128 bytes
-	Lag         time.Duration
+	ViewAge     time.Duration
 	DNSWeight   int // at most federation.MaxWeight
 	EntryState  federation.EntryState
 	ConsulStale bool
 }
 
 func (s *State) copyTo(e *federation.Edge) {
-	e.Revision, e.Clock, e.Digest, e.Config, e.Lag = s.Revision, s.Clock, s.Digest, s.Config, federation.Duration(s.Lag)
+	e.Revision, e.Clock, e.Digest, e.Config, e.ViewAge = s.Revision, s.Clock, s.Digest, s.Config, federation.Duration(s.ViewAge)
 	e.DNSWeight, e.EntryState, e.ConsulStale = s.DNSWeight, s.EntryState, s.ConsulStale
 }
 
@@ -30,7 +30,7 @@ func (g *Gossip) SetState(s State) {
 	s.DNSWeight = min(max(s.DNSWeight, 0), federation.MaxWeight)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.state.Lag = s.Lag // changes all the time, so it waits for the next regular message
+	g.state.ViewAge = s.ViewAge // changes all the time, so it waits for the next regular message
 	g.dirty = g.dirty || g.state != s
 	g.state = s
 	s.copyTo(&g.self)
@@ -57,7 +57,7 @@ func (s *statusMessage) fields(c *coder) {
 	uint64Field(c, 5, &s.Clock)
 	textField(c, 6, &s.Digest, maxDigest)
 	textField(c, 7, &s.Config, maxDigest)
-	durationField(c, 8, &s.Lag)
+	durationField(c, 8, &s.ViewAge)
 	uint64Field(c, 9, &s.version)
 	numberField(c, 10, &s.count, maxRecords)
 	uint64Field(c, 11, &s.hash)
@@ -88,7 +88,7 @@ func (g *Gossip) currentStatus() *statusMessage {
 // caller holds mu.
 func (g *Gossip) contradicts(s *statusMessage) bool {
 	own := g.currentStatus()
-	own.Lag = s.Lag // changes all the time
+	own.ViewAge = s.ViewAge // changes all the time
 	return s.seq > own.seq || s.leaving || s.seq == own.seq && !bytes.Equal(encode(nil, own), s.raw)
 }
 

@@ -47,8 +47,8 @@ func TestWireFormat(t *testing.T) {
 const (
 	tagIncarnation = 2
 
-	tagStatusSeq, tagStatusRevision, tagStatusDigest, tagStatusLag = 3, 4, 6, 8
-	tagEntryRole, tagEntryPort, tagEntryWeight, tagEntryAddress    = 1, 2, 3, 4
+	tagStatusSeq, tagStatusRevision, tagStatusDigest, tagStatusViewAge = 3, 4, 6, 8
+	tagEntryRole, tagEntryPort, tagEntryWeight, tagEntryAddress        = 1, 2, 3, 4
 )
 
 func appendText(b []byte, tag uint64, text string) []byte { return appendBytes(b, tag, []byte(text)) }

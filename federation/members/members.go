@@ -21,8 +21,8 @@ const (
 	// registerWithin is how long an edge that started during an outage of etcd has to
 	// register once etcd is back.
 	registerWithin = 30 * time.Second
-	// freshLag is the greatest age of a current view of the registry. etcd confirms a view every second.
-	freshLag = 3 * time.Second
+	// freshAge is the greatest age of a current view of the registry. etcd confirms a view every second.
+	freshAge = 3 * time.Second
 )
 
 // Set holds the known edges, including this one. It is safe for concurrent use.
@@ -77,7 +77,7 @@ func (s *Set) SetEtcdReachable(reachable bool) {
 		s.etcdUp = time.Time{}
 	case reachable && s.etcdUp.IsZero():
 		s.etcdUp = now
-		if now.Sub(s.etcdDown) < freshLag {
+		if now.Sub(s.etcdDown) < freshAge {
 			s.etcdUp = now.Add(-registerWithin) // no edge started without etcd
 		}
 	}
@@ -139,7 +139,7 @@ func (s *Set) merge(m *member) (edge federation.Edge, ok bool) {
 	}
 	edge = *m.registered
 	edge.Status, edge.Revision, edge.Clock = g.Status, g.Revision, g.Clock
-	edge.Digest, edge.Config, edge.Lag, edge.DNSWeight = g.Digest, g.Config, g.Lag, g.DNSWeight
+	edge.Digest, edge.Config, edge.ViewAge, edge.DNSWeight = g.Digest, g.Config, g.ViewAge, g.DNSWeight
 	edge.EntryState, edge.ConsulStale = g.EntryState, g.ConsulStale
 	edge.Incarnation = max(g.Incarnation, edge.Incarnation)
 	if g.Incarnation < edge.Incarnation { // gossip has not seen the edge since its restart
@@ -219,7 +219,7 @@ func (s *Set) NearestFresh(self *federation.Edge) string {
 	for _, edge := range s.All() {
 		nearness := 1
 		switch {
-		case edge.ID == self.ID, edge.Status != federation.EdgeAlive, edge.Revision == 0, time.Duration(edge.Lag) > freshLag:
+		case edge.ID == self.ID, edge.Status != federation.EdgeAlive, edge.Revision == 0, time.Duration(edge.ViewAge) > freshAge:
 			continue
 		case edge.Zone == self.Zone:
 			nearness = 3

@@ -123,10 +123,10 @@ func TestNotifiesInOrder(t *testing.T) {
 
 func TestNearestFreshEdge(t *testing.T) {
 	p := New("self", time.Now, func(federation.Edge, bool) {})
-	hear := func(id, zone, region string, status federation.EdgeStatus, lag time.Duration) {
+	hear := func(id, zone, region string, status federation.EdgeStatus, age time.Duration) {
 		p.Observe(federation.Edge{
 			ID: id, Locality: federation.Locality{Zone: zone, Region: region}, Incarnation: 1,
-			Status: status, Revision: 7, Lag: federation.Duration(lag),
+			Status: status, Revision: 7, ViewAge: federation.Duration(age),
 		})
 	}
 	self := federation.Edge{ID: "self", Locality: federation.Locality{Zone: "az1", Region: "east"}}
@@ -145,7 +145,7 @@ func TestNearestFreshEdge(t *testing.T) {
 	expect("east-a")
 	hear("zone", "az1", "east", federation.EdgeAlive, time.Second)
 	expect("zone")
-	hear("zone", "az1", "east", federation.EdgeAlive, freshLag+1)
+	hear("zone", "az1", "east", federation.EdgeAlive, freshAge+1)
 	hear("east-a", "az2", "east", federation.EdgeDead, 0)
 	expect("east-b")
 	hear("east-b", "az2", "east", federation.EdgeAlive, time.Minute)
@@ -243,7 +243,7 @@ func TestHaveTimeToRegister(t *testing.T) {
 	after(time.Hour, false, false)
 	p.Observe(federation.Edge{ID: "new", Incarnation: 1, Status: federation.EdgeAlive})
 	after(time.Hour, true, false)
-	after(freshLag+1, false, false)
+	after(freshAge+1, false, false)
 	after(time.Second, true, false)
 	after(registerWithin-1, true, false)
 	after(1, true, true)
