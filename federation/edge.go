@@ -25,6 +25,10 @@ type Edge struct {
 	Config    string   `json:"config,omitempty"` // hash of its documents
 	ViewAge   Duration `json:"-"`                // since etcd last confirmed its view of the registry
 	DNSWeight int      `json:"-"`                // weight of its entry in DNS; 0: it is out of service
+	// Lag is how long the edge has lacked a change that another edge has applied; 0: it is up to date.
+	Lag Duration `json:"-"`
+	// Documents summarises the edge's documents from etcd. It is zero if they come from a folder.
+	Documents Summary `json:"-"`
 	// EntryState is the state of its DNS entry.
 	EntryState EntryState `json:"-"`
 	// ConsulStale says that the edge cannot keep its entry in Consul up to date, so that

@@ -41,3 +41,19 @@ func (f Fingerprint) combine(o Fingerprint, sign uint64) (sum Fingerprint) {
 
 // String returns 32 hexadecimal digits.
 func (f Fingerprint) String() string { return hex.EncodeToString(f[:]) }
+
+// ParseFingerprint reads the result of [Fingerprint.String], and reports whether text is one.
+func ParseFingerprint(text string) (f Fingerprint, ok bool) {
+	b, err := hex.DecodeString(text)
+	if err != nil || len(b) != len(f) {
+		return f, false
+	}
+	return Fingerprint(b), true
+}
+
+// Summary identifies the content of an edge's copy of some keys in etcd. Two copies at the same
+// revision must have the same digest.
+type Summary struct {
+	Revision int64 // of etcd, up to which changes are applied; 0: the edge has no copy
+	Digest   Fingerprint
+}

@@ -23,7 +23,7 @@ var mayImport = map[string][]string{
 	"federation/clients":       {},
 	"federation/wait":          {},
 	"federation/guard":         {},
-	"federation/gossip":        {"federation", "federation/wait", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
+	"federation/gossip":        {"federation", "federation/consistency", "federation/wait", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
 	"registry":                 {"federation", "federation/wait", "registry/disk", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
 	"registry/bundle":          {"federation", "federation/wait", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
 	"registry/disk":            {"federation", "go.etcd.io/etcd/api/v3"},
@@ -85,6 +85,8 @@ var mayImport = map[string][]string{
 	"edge/reload":         {"edge/api", "edge/config", "federation", "federation/wait"},
 	"failover/controller": {"edge/api", "edge/route", "failover", "failover/*", "federation", "federation/gossip", "federation/members", "federation/wait"},
 	"federation/members":  {"federation"},
+	// The check of an edge's views against those of its siblings.
+	"federation/consistency": {"federation", "federation/wait"},
 	// Real agents for the tests of others.
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"failover/consul/consultest": {"github.com/hashicorp/consul/api"},

@@ -9,6 +9,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
 // Every message is
@@ -46,6 +48,8 @@ const (
 	kindHeartbeat
 	kindRelay
 	kindRejected
+	kindRangeRequest
+	kindRangeReply
 )
 
 // nameHash hashes a federation's name. The hash separates federations that share a network by
@@ -184,6 +188,31 @@ func textField(c *coder, tag uint64, v *string, limit int) {
 		c.fail("is too long or not printable")
 	default:
 		*v = string(c.value)
+	}
+}
+
+// bytesField is at most limit bytes.
+func bytesField(c *coder, tag uint64, v *[]byte, limit int) {
+	switch {
+	case !c.decoding && len(*v) > 0:
+		c.data = appendBytes(c.data, tag, *v)
+	case c.tag != tag:
+	case len(c.value) > limit:
+		c.fail("is too long")
+	default:
+		*v = bytes.Clone(c.value)
+	}
+}
+
+func fingerprintField(c *coder, tag uint64, v *federation.Fingerprint) {
+	switch {
+	case !c.decoding && *v != federation.Fingerprint{}:
+		c.data = appendBytes(c.data, tag, v[:])
+	case c.tag != tag:
+	case len(c.value) != len(v):
+		c.fail("is not a fingerprint")
+	default:
+		*v = federation.Fingerprint(c.value)
 	}
 }
 

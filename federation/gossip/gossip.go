@@ -105,7 +105,7 @@ func New(opts Options) (*Gossip, error) {
 	g.registered.Store(&registeredEdges{})
 	g.self.Status = federation.EdgeAlive
 	g.self.Gossip = opts.Advertise
-	g.own.reset(origin{edge: opts.Self.ID, incarnation: opts.Self.Incarnation})
+	g.own.reset(g.origin())
 	g.queue.RetransmitMult = 4
 	g.queue.NumNodes = g.members
 	g.registerMetrics(opts.Registerer)

@@ -146,11 +146,12 @@ func TestPartitionHealsByItself(t *testing.T) {
 
 func TestStateReachesAll(t *testing.T) {
 	nodes := startCluster(t, 3, nil, nil)
-	nodes[1].gossip.SetState(State{Revision: 42, Clock: 17, Digest: "abcd", Config: "c0ffee", ViewAge: 3 * time.Millisecond})
+	documents := federation.Summary{Revision: 8, Digest: federation.Fingerprint{4}}
+	nodes[1].gossip.SetState(State{Revision: 42, Clock: 17, Digest: "abcd", Config: "c0ffee", ViewAge: 3 * time.Millisecond, Lag: time.Second, Documents: documents})
 	for _, n := range nodes {
 		eventually(t, "state known", func() bool {
 			e := n.edge("e1")
-			return e.Revision == 42 && e.Clock == 17 && e.Digest == "abcd" && e.Config == "c0ffee" &&
+			return e.Revision == 42 && e.Clock == 17 && e.Digest == "abcd" && e.Config == "c0ffee" && time.Duration(e.Lag) == time.Second && e.Documents == documents &&
 				time.Duration(e.ViewAge) == 3*time.Millisecond && e.Zone == "zone-e1" && e.Admin != "" && e.Gossip == nodes[1].gossip.Address()
 		})
 	}

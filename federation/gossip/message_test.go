@@ -38,6 +38,7 @@ func samples() map[string][]byte {
 	l := loads{origin: testOrigin, seq: 4, entries: []load{{key: subject, inFlight: 12}, {key: federation.Key{Service: "s", ID: "i"}}}}
 	d := delta{origin: testOrigin, record: r}
 	state := encode(newMessage(kindState, name), &fullState{sets: []set{s}, statuses: []statusMessage{b}})
+	lagging := statusMessage{origin: testOrigin, seq: 3, State: State{Lag: time.Second, Documents: federation.Summary{Revision: 8, Digest: federation.Fingerprint{4}}}}
 	leaving := b
 	leaving.leaving, leaving.DNSWeight, leaving.EntryState = true, 0, federation.EntryLeaving
 	return map[string][]byte{
@@ -50,6 +51,10 @@ func samples() map[string][]byte {
 		"sync":      encode(newMessage(kindSyncRequest, name), &testOrigin),
 		"heartbeat": encode(newMessage(kindHeartbeat, name), (*instanceKey)(&subject)),
 		"relay":     encode(newMessage(kindRelay, name), (*instanceKey)(&subject)),
+
+		"lagging":       encode(newMessage(kindStatus, name), &lagging),
+		"range request": encode(newMessage(kindRangeRequest, name), &rangeRequest{origin: testOrigin, Request: testRequest}),
+		"range reply":   encode(newMessage(kindRangeReply, name), newRangeReply(testOrigin, testReply)),
 	}
 }
 

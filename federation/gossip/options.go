@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/consistency"
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
@@ -158,6 +159,9 @@ type Options struct {
 	// OnLoad gets how many requests another edge has in flight to an
 	// endpoint; 0 when it has none or is gone.
 	OnLoad func(edge string, endpoint federation.Key, inFlight int64)
+	// OnRangeRequest and OnRangeReply get the messages of the consistency check from live peers.
+	OnRangeRequest func(edge string, request consistency.Request)
+	OnRangeReply   func(edge string, reply consistency.Reply)
 
 	// wrap lets tests cut the network.
 	wrap func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport

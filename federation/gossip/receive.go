@@ -69,6 +69,10 @@ func (g *Gossip) dispatch(message []byte, now time.Time) error {
 		return heartbeat(g.opts.OnRelay)
 	case kindRejected:
 		return heartbeat(g.opts.OnRejected)
+	case kindRangeRequest:
+		return handle(g, body, func(r *rangeRequest) { passOn(g, r.origin, g.opts.OnRangeRequest, r.Request) })
+	case kindRangeReply:
+		return handle(g, body, func(r *rangeReply) { passOn(g, r.origin, g.opts.OnRangeReply, r.decoded()) })
 	default:
 		return errSchema // a kind of a later version
 	}

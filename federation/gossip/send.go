@@ -71,13 +71,16 @@ type directMessage struct {
 // sendLater sends a message to one edge over TCP without waiting. If the outbox is full, the
 // message is dropped, and the edge that needs a set asks again. The caller holds mu.
 func (g *Gossip) sendLater(edge string, message []byte) {
-	g.effects.add(func() {
-		select {
-		case g.outbox <- directMessage{edge: edge, message: message}:
-		default:
-			g.stats.QueueFull.Add(1)
-		}
-	})
+	g.effects.add(func() { g.enqueue(edge, message) })
+}
+
+// enqueue puts a message into the outbox, or drops it. The caller must not hold mu.
+func (g *Gossip) enqueue(edge string, message []byte) {
+	select {
+	case g.outbox <- directMessage{edge: edge, message: message}:
+	default:
+		g.stats.QueueFull.Add(1)
+	}
 }
 
 // deliver sends the messages in the outbox until ctx ends.

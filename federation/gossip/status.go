@@ -17,11 +17,14 @@ type State struct {
 	DNSWeight   int // at most federation.MaxWeight
 	EntryState  federation.EntryState
 	ConsulStale bool
+	Lag         time.Duration
+	Documents   federation.Summary
 }
 
 func (s *State) copyTo(e *federation.Edge) {
 	e.Revision, e.Clock, e.Digest, e.Config, e.ViewAge = s.Revision, s.Clock, s.Digest, s.Config, federation.Duration(s.ViewAge)
 	e.DNSWeight, e.EntryState, e.ConsulStale = s.DNSWeight, s.EntryState, s.ConsulStale
+	e.Lag, e.Documents = federation.Duration(s.Lag), s.Documents
 }
 
 // SetState sets this edge's state. A change is sent at the next gossip interval.
@@ -65,6 +68,9 @@ func (s *statusMessage) fields(c *coder) {
 	numberField(c, 13, &s.DNSWeight, federation.MaxWeight)
 	boolField(c, 15, &s.ConsulStale)
 	enumField(c, 14, &s.EntryState, federation.EntryLeaving)
+	durationField(c, 16, &s.Lag)
+	numberField(c, 17, &s.Documents.Revision, 1<<62)
+	fingerprintField(c, 18, &s.Documents.Digest)
 }
 
 func (s *statusMessage) valid() bool { return s.origin.valid() && s.seq != 0 }

@@ -141,6 +141,7 @@ func (s *Set) merge(m *member) (edge federation.Edge, ok bool) {
 	edge.Status, edge.Revision, edge.Clock = g.Status, g.Revision, g.Clock
 	edge.Digest, edge.Config, edge.ViewAge, edge.DNSWeight = g.Digest, g.Config, g.ViewAge, g.DNSWeight
 	edge.EntryState, edge.ConsulStale = g.EntryState, g.ConsulStale
+	edge.Lag, edge.Documents = g.Lag, g.Documents
 	edge.Incarnation = max(g.Incarnation, edge.Incarnation)
 	if g.Incarnation < edge.Incarnation { // gossip has not seen the edge since its restart
 		edge.Status, edge.DNSWeight, edge.EntryState = federation.EdgeUnknown, 0, federation.EntryUnknown
