@@ -89,6 +89,19 @@ func (c *Catalog) Replace(all []*Instance, revision int64) {
 	c.commit(&p)
 }
 
+// Repair replaces the registered instances of some services and keeps the revision. It returns the
+// services that were different. A service without instances is removed.
+func (c *Catalog) Repair(services map[string][]*Instance) (changed []string) {
+	p := c.begin()
+	for name, instances := range services {
+		if len(instances) > 0 || p.old.Service(name) != nil && !c.isLocal(name) {
+			p.replaceService(name, instances)
+		}
+	}
+	c.commit(&p)
+	return keysOf(p.views)
+}
+
 // Apply applies a batch of watch events. It ignores a change that is not newer than the known
 // revision of its key, so events may be delivered twice.
 func (c *Catalog) Apply(changes []Change, revision int64) {

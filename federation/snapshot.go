@@ -126,6 +126,24 @@ func (s *Snapshot) Services() []string {
 	return names
 }
 
+// ServiceDigests returns each service's part of Digest. It leaves out services that add nothing,
+// such as those of local sources.
+func (s *Snapshot) ServiceDigests() map[string]Fingerprint {
+	digests := make(map[string]Fingerprint)
+	for _, shard := range s.services {
+		for name, v := range shard {
+			var sum Fingerprint
+			for _, e := range v.Endpoints {
+				sum = sum.Add(e.Fingerprint)
+			}
+			if sum != (Fingerprint{}) {
+				digests[name] = sum
+			}
+		}
+	}
+	return digests
+}
+
 // Endpoint returns the endpoint of an instance, or nil if it is not registered.
 func (s *Snapshot) Endpoint(key Key) *Endpoint { return s.Service(key.Service).endpoint(key.ID) }
 

@@ -141,6 +141,8 @@ func (n intern) instance(i *federation.Instance) {
 // accept replaces the view and the sink's content with a listing, and emits the differences as
 // events. rolledBack is set if the watch has found that etcd lost writes.
 func (r *Registry) accept(l *listing, rolledBack bool) {
+	r.applying.Lock()
+	defer r.applying.Unlock()
 	r.names = l.names
 	now := time.Now()
 	r.mu.Lock()
@@ -234,6 +236,11 @@ func (r *Registry) publish(l *listing, before, after map[string]knownEdge) {
 		}
 	}
 	r.opts.Sink.Replace(l.instances, l.Revision)
+	r.anticipateAll()
+}
+
+// anticipateAll applies the queued writes to the sink again, after its instances were replaced.
+func (r *Registry) anticipateAll() {
 	for _, w := range r.pending.inOrder() {
 		r.anticipate(w.key)
 	}

@@ -56,6 +56,10 @@ type Registry struct {
 
 	names intern // since the last list; only follow uses it
 
+	// applying is held while instances from etcd go into the view and the sink. It is taken before mu.
+	applying  sync.Mutex
+	stopWatch atomic.Pointer[context.CancelCauseFunc]
+
 	mu    sync.Mutex
 	view  view      // mu
 	state freshness // mu

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -33,7 +34,9 @@ func (r *Registry) follow(ctx context.Context) {
 			retry.Reset()
 			silence = 2 * r.timing.Progress
 		}
-		r.recordFailure(ctx, err)
+		if !errors.Is(err, errRestart) {
+			r.recordFailure(ctx, err)
+		}
 		if !retry.Sleep(ctx) || !errors.Is(err, etcd.ErrRelist) {
 			continue
 		}
@@ -97,6 +100,9 @@ func (r *Registry) watch(ctx context.Context, silence time.Duration, listed bool
 			return false, err
 		}
 	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	r.stopWatch.Store(&stop)
 	err = r.watched.Watch(ctx, from, silence, func(events []*clientv3.Event, at etcd.Position, caughtUp bool) {
 		progressed = true
 		if len(events) > 0 {
@@ -106,12 +112,23 @@ func (r *Registry) watch(ctx context.Context, silence time.Duration, listed bool
 			r.recordConfirmation()
 		}
 	})
-	return progressed, err
+	return progressed, cmp.Or(context.Cause(ctx), err)
+}
+
+var errRestart = errors.New("watch is replaced")
+
+// restartWatch ends the current watch, if any. The next one continues at the view's position.
+func (r *Registry) restartWatch() {
+	if stop := r.stopWatch.Load(); stop != nil {
+		(*stop)(errRestart)
+	}
 }
 
 // applyEvents applies the events of one response to the view and then to the sinks. If a value is
 // unreadable, the last readable one stays.
 func (r *Registry) applyEvents(received []*clientv3.Event, at etcd.Position) {
+	r.applying.Lock()
+	defer r.applying.Unlock()
 	entries := make([]entry, len(received))
 	var lamport uint64
 	for n, event := range received {
