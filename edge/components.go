@@ -14,6 +14,7 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/health"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/consistency"
 	"github.com/grayfed/grayfed/federation/gossip"
 	"github.com/grayfed/grayfed/registry"
 	"github.com/grayfed/grayfed/registry/bundle"
@@ -120,6 +121,9 @@ func (e *Edge) newGossip(context.Context) error {
 		OnRelay:     e.registry.RelayedHeartbeat,
 		OnLoad:      e.forwarder.SetLoad,
 		OnPanic:     e.onPanic("gossip"),
+
+		OnRangeRequest: func(edge string, r consistency.Request) { e.consistency.HandleRequest(edge, r) },
+		OnRangeReply:   func(edge string, r consistency.Reply) { e.consistency.HandleReply(edge, r) },
 	})
 	if err != nil {
 		return err

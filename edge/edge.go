@@ -29,6 +29,7 @@ import (
 	"github.com/grayfed/grayfed/failover/controller"
 	"github.com/grayfed/grayfed/failover/dnsserver"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/consistency"
 	"github.com/grayfed/grayfed/federation/gossip"
 	"github.com/grayfed/grayfed/federation/guard"
 	"github.com/grayfed/grayfed/federation/members"
@@ -74,6 +75,9 @@ type Edge struct {
 	failover   *controller.Controller // nil without a failover section
 	dnsServer  *dnsserver.Server      // nil without a dns section
 
+	consistency   *consistency.Checker
+	documentsView consistency.View // set before newChecker; nil if the documents come from a folder
+
 	data        dataListeners
 	peer        peerListener
 	upstreamTLS *certs.Client // to instances
@@ -111,6 +115,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 		e.openFailover,
 		e.loadDocuments,
 		e.loadWorkspaces,
+		e.newChecker,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, e.opened.run())
@@ -173,6 +178,7 @@ func (e *Edge) Run(ctx context.Context) error {
 		return e.monitor.Run(ctx)
 	})
 	g.start(&running, "catalog", e.followCatalog)
+	g.start(&running, "consistency check", e.consistency.Run)
 	g.start(&running, "documents", e.config.Run)
 	g.start(&running, "last good documents", e.config.RetrySaving)
 	if e.workspaces != nil {

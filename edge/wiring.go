@@ -17,6 +17,7 @@ const tick = time.Second
 // onMemberChange passes the merged view of an edge to the components that use it.
 func (e *Edge) onMemberChange(edge federation.Edge, gone bool) {
 	e.forwarder.SetPeer(edge, gone)
+	e.observeSibling(edge, gone)
 	if gone {
 		e.catalog.RemoveEdge(edge.ID)
 	} else {
@@ -68,15 +69,15 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 	defer subscription.Close()
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	// Announcing changes the snapshot too. To avoid a loop, only a new revision is announced
-	// between two ticks.
-	announced := int64(-1)
+	// Announcing changes the snapshot too. To avoid a loop, only a new revision or digest is
+	// announced between two ticks.
+	announced := federation.Summary{Revision: -1}
 	propagate := func() {
 		snap, changed, all := subscription.Take()
 		e.forwarder.SetSnapshot(snap, changed, all)
 		e.monitor.Update(snap, changed, all)
-		if snap.Revision != announced {
-			announced = snap.Revision
+		if summary := summaryOf(snap); summary != announced {
+			announced = summary
 			e.announce(snap)
 		}
 	}
@@ -114,12 +115,17 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 
 // announce updates the state that this edge gossips about itself.
 func (e *Edge) announce(snap *federation.Snapshot) {
+	e.consistency.Record()
 	state := gossip.State{
 		Revision: snap.Revision,
 		Clock:    e.clock.Now(),
 		Digest:   snap.Digest.String(),
 		Config:   e.config.Documents().Hash,
 		ViewAge:  e.registry.Status().ViewAge,
+		Lag:      e.consistency.Lag(),
+	}
+	if e.documentsView != nil {
+		state.Documents = e.documentsView.Summary()
 	}
 	if e.failover != nil {
 		state.DNSWeight, state.EntryState, state.ConsulStale = e.failover.Announcement()
@@ -128,6 +134,6 @@ func (e *Edge) announce(snap *federation.Snapshot) {
 	self := e.self
 	self.Revision, self.Clock, self.Digest = state.Revision, state.Clock, state.Digest
 	self.Config, self.ViewAge, self.DNSWeight, self.EntryState = state.Config, federation.Duration(state.ViewAge), state.DNSWeight, state.EntryState
-	self.ConsulStale = state.ConsulStale
+	self.ConsulStale, self.Lag, self.Documents = state.ConsulStale, federation.Duration(state.Lag), state.Documents
 	e.members.Observe(self)
 }

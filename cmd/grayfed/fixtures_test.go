@@ -11,7 +11,7 @@ var theFederation = api.Federation{
 	Edge: "az1-edge", Revision: 42, Digest: "8c1f0e9d7b6a5c4d3e2f1a0b9c8d7e6f", Clock: 977, Instances: 4, Unhealthy: 1,
 	Edges: []api.Edge{
 		{ID: "az1-edge", Zone: "az1", Region: "east", Status: "alive", Incarnation: 1, Data: "127.0.0.1:8081", Admin: "http://127.0.0.1:9081",
-			Revision: 42, Clock: 977, Digest: "8c1f0e9d7b6a5c4d3e2f1a0b9c8d7e6f", Config: "878f63c87b3700886194d774e296796a", ViewAgeMS: 12},
+			Revision: 42, Clock: 977, Digest: "8c1f0e9d7b6a5c4d3e2f1a0b9c8d7e6f", Config: "878f63c87b3700886194d774e296796a", LagMS: 3, ViewAgeMS: 12},
 		{ID: "az2-edge", Zone: "az2", Region: "east", Status: "dead", Incarnation: 1,
 			Revision: 40, Clock: 970, Digest: "1111111111111111", Config: "878f63c87b3700886194d774e296796a", ViewAgeMS: 61500},
 		{ID: "az3-edge", Zone: "az3", Region: "south", Status: "unknown"},

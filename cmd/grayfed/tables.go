@@ -23,16 +23,16 @@ func federationTable(f *api.Federation) string {
 		if id == f.Edge {
 			id += "*"
 		}
-		age := ""
-		if e.Status == "alive" { // otherwise the value is outdated
-			age = milliseconds(e.ViewAgeMS)
+		lag, age := "", ""
+		if e.Status == "alive" { // otherwise the values are outdated
+			lag, age = milliseconds(e.LagMS), milliseconds(e.ViewAgeMS)
 		}
 		rows = append(rows, []string{
 			id, e.Zone, e.Region, e.Status, strconv.FormatInt(e.Revision, 10), strconv.FormatUint(e.Clock, 10),
-			short(e.Digest), short(e.Config), age,
+			short(e.Digest), short(e.Config), lag, age,
 		})
 	}
-	head := []string{"EDGE", "ZONE", "REGION", "STATUS", "REVISION", "CLOCK", "DIGEST", "CONFIG", "VIEW AGE"}
+	head := []string{"EDGE", "ZONE", "REGION", "STATUS", "REVISION", "CLOCK", "DIGEST", "CONFIG", "LAG", "VIEW AGE"}
 	lines := []string{
 		formatTable(head, rows, "no edge is known"),
 		fmt.Sprintf("* this edge knows %s, %d unhealthy, and owns %d", count(f.Instances, "instance"), f.Unhealthy, f.Registry.Owned),

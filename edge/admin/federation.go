@@ -38,7 +38,7 @@ func wireEdge(e *federation.Edge) api.Edge {
 		ID: e.ID, Cluster: e.Cluster, Zone: e.Zone, Region: e.Region, Status: cmp.Or(string(e.Status), "unknown"),
 		Incarnation: e.Incarnation, Data: e.Data, Admin: e.Admin, Peer: e.Peer,
 		Revision: e.Revision, Clock: e.Clock, Digest: e.Digest, Config: e.Config,
-		ViewAgeMS: time.Duration(e.ViewAge).Milliseconds(),
+		LagMS: time.Duration(e.Lag).Milliseconds(), ViewAgeMS: time.Duration(e.ViewAge).Milliseconds(),
 	}
 }
 

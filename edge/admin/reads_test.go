@@ -234,7 +234,7 @@ func TestFederation(t *testing.T) {
 	populate(t, r)
 	r.catalog.PutEdge(federation.Edge{
 		ID: "az1-edge", Locality: federation.Locality{Zone: "az1", Region: "east"}, Status: federation.EdgeAlive, Incarnation: 3,
-		Revision: 5, Clock: 4711, Digest: "d1", Config: "abc", ViewAge: federation.Duration(1500 * time.Microsecond), Admin: "http://127.0.0.1:9081",
+		Revision: 5, Clock: 4711, Digest: "d1", Config: "abc", Lag: federation.Duration(time.Second), ViewAge: federation.Duration(1500 * time.Microsecond), Admin: "http://127.0.0.1:9081",
 	})
 	r.catalog.PutEdge(federation.Edge{ID: "az2-edge", Locality: federation.Locality{Zone: "az2"}})
 	got, err := r.client().Federation(t.Context())
@@ -244,7 +244,7 @@ func TestFederation(t *testing.T) {
 	want := &api.Federation{
 		Edge: "az1-edge", Revision: 5, Digest: r.catalog.Snapshot().Digest.String(), Clock: 4711, Instances: 5, Unhealthy: 1,
 		Edges: []api.Edge{
-			{ID: "az1-edge", Zone: "az1", Region: "east", Status: "alive", Incarnation: 3, Revision: 5, Clock: 4711, Digest: "d1", Config: "abc", ViewAgeMS: 1, Admin: "http://127.0.0.1:9081"},
+			{ID: "az1-edge", Zone: "az1", Region: "east", Status: "alive", Incarnation: 3, Revision: 5, Clock: 4711, Digest: "d1", Config: "abc", LagMS: 1000, ViewAgeMS: 1, Admin: "http://127.0.0.1:9081"},
 			{ID: "az2-edge", Zone: "az2", Status: "unknown"},
 		},
 		Registry:  api.Registry{Synced: true, Owned: 3, Queued: 1},
@@ -261,7 +261,7 @@ func TestFederation(t *testing.T) {
 	if err := json.Unmarshal(r.send(http.MethodGet, "/v1/federation", "").body, &plain); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"id", "zone", "region", "status", "revision", "clock", "digest", "config", "view_age_ms"} {
+	for _, name := range []string{"id", "zone", "region", "status", "revision", "clock", "digest", "config", "lag_ms", "view_age_ms"} {
 		for _, edge := range plain.Edges {
 			if _, there := edge[name]; !there {
 				t.Errorf("edge %v has no %s", edge["id"], name)

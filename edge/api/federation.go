@@ -40,11 +40,14 @@ type Edge struct {
 	Admin       string `json:"admin,omitempty"` // URL of its API
 	Peer        string `json:"peer,omitempty"`  // host:port of its listener for other edges
 	// The edge's last report about itself.
-	Revision  int64  `json:"revision"`
-	Clock     uint64 `json:"clock"`
-	Digest    string `json:"digest"`
-	Config    string `json:"config"`      // hash of its documents
-	ViewAgeMS int64  `json:"view_age_ms"` // how long ago etcd confirmed its view
+	Revision int64  `json:"revision"`
+	Clock    uint64 `json:"clock"`
+	Digest   string `json:"digest"`
+	Config   string `json:"config"` // hash of its documents
+	// LagMS is how long it has lacked a change that another edge has applied; 0: it is up to date.
+	LagMS int64 `json:"lag_ms"`
+	// ViewAgeMS is how long ago etcd confirmed its view. etcd does so once a second.
+	ViewAgeMS int64 `json:"view_age_ms"`
 }
 
 // Registry is the state of the edge's connection to etcd.

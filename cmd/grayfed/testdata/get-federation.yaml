@@ -16,6 +16,7 @@ edges:
     clock: 977
     digest: 8c1f0e9d7b6a5c4d3e2f1a0b9c8d7e6f
     config: 878f63c87b3700886194d774e296796a
+    lag_ms: 3
     view_age_ms: 12
   - id: az2-edge
     zone: az2
@@ -26,6 +27,7 @@ edges:
     clock: 970
     digest: "1111111111111111"
     config: 878f63c87b3700886194d774e296796a
+    lag_ms: 0
     view_age_ms: 61500
   - id: az3-edge
     zone: az3
@@ -36,6 +38,7 @@ edges:
     clock: 0
     digest: ""
     config: ""
+    lag_ms: 0
     view_age_ms: 0
 registry:
   synced: true
