@@ -94,6 +94,21 @@ groups:
           summary: "Edge {{ $labels.instance }} has not reached etcd for 5 minutes."
           description: "Requests are served from its last snapshot. New instances are not seen by all edges. grayfed get federation has the error."
 
+      - alert: GrayfedViewLags
+        expr: grayfed_consistency_lag_seconds > 0.2 unless on (job, instance) grayfed_registry_stale == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.instance }} has got changes of {{ $labels.view }} later than other edges for 5 minutes."
+          description: "The edge reaches etcd, but is more than 200 ms behind. Check its CPU, its etcd member and the network between them. grayfed get federation shows the lag."
+
+      - alert: GrayfedViewRepaired
+        expr: increase(grayfed_consistency_repaired_ranges_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.instance }} had {{ $labels.view }} that differed from etcd, and has repaired them."
+          description: "Its log names them. If this repeats, check the etcd member that the edge uses and any proxy in front of it. If those are healthy, report a bug."
+
       - alert: GrayfedInstancesWithoutHeartbeats
         expr: max by (job) (grayfed_registry_stale_instances) > 0
         for: 5m

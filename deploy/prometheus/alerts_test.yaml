@@ -21,6 +21,8 @@ tests:
       - { series: 'grayfed_gossip_alive_edges{job="grayfed", instance="az1"}', values: 3x100 2x4 3x136 }
       - { series: 'grayfed_gossip_alive_edges{job="grayfed", instance="az2"}', values: 3x100 _x2 1x2 3x136 }
       - { series: 'grayfed_registry_stale{job="grayfed", instance="az1"}', values: 0x100 1x10 0x130 }
+      - { series: 'grayfed_consistency_lag_seconds{job="grayfed", instance="az1", view="instances"}', values: 0x100 3x10 0.05x130 }
+      - { series: 'grayfed_consistency_repaired_ranges_total{job="grayfed", instance="az1", view="instances"}', values: 2x240 }
       - { series: 'grayfed_failover_overloaded{job="grayfed", instance="az1"}', values: 0x100 1x3 0x137 }
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az1"}', values: 0x240 }
       - { series: 'grayfed_config_valid{job="grayfed", instance="az1"}', values: 1x240 }
@@ -51,6 +53,9 @@ tests:
       - { series: 'grayfed_gossip_alive_edges{job="grayfed", instance="az8"}', values: 3x80 }
       - { series: 'grayfed_gossip_alive_edges{job="grayfed", instance="az9"}', values: 2x80 }
       - { series: 'grayfed_registry_stale{job="grayfed", instance="az9"}', values: 1x80 }
+      - { series: 'grayfed_consistency_lag_seconds{job="grayfed", instance="az8", view="instances"}', values: 0.5x80 }
+      - { series: 'grayfed_consistency_lag_seconds{job="grayfed", instance="az9", view="instances"}', values: 0+15x80 }
+      - { series: 'grayfed_consistency_repaired_ranges_total{job="grayfed", instance="az7", view="documents"}', values: 0x70 1x10 }
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az8"}', values: 4x80 }
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az9"}', values: 4x80 }
       - { series: 'grayfed_config_valid{job="grayfed", instance="az9"}', values: 0x80 }
@@ -73,6 +78,8 @@ tests:
           - { labels: '{alertname="GrayfedNoConsulLeader", instance="az8", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedGossipIncomplete", instance="az9", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedEtcdUnreachable", instance="az9", severity="warning"}', value: 1 }
+          - { labels: '{alertname="GrayfedViewLags", instance="az8", severity="warning"}', value: 1 }
+          - { labels: '{alertname="GrayfedViewRepaired", instance="az7", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedInstancesWithoutHeartbeats", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedConfigRejected", instance="az9", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedCertificateUnusable", instance="az9", severity="warning"}', value: 1 }
