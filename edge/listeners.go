@@ -73,6 +73,7 @@ func (e *Edge) openListener(ctx context.Context, l config.Listener) error {
 	if l.TLS != nil {
 		server := certs.Options{Name: l.Name, ClientCAFile: l.TLS.ClientCAFile, ClientAuth: certs.ClientAuth(l.TLS.ClientAuth), Protocols: protocols}
 		server.AcceptsHosts = l.TLS.FromDocuments
+		server.RequireTLS13 = l.TLS.MinVersion == "1.3"
 		for _, c := range l.TLS.Certificates {
 			server.Pairs = append(server.Pairs, certs.Pair{CertFile: c.CertFile, KeyFile: c.KeyFile})
 		}

@@ -39,6 +39,8 @@ type Options struct {
 	// none.
 	ClientCAFile string
 	ClientAuth   ClientAuth
+	// RequireTLS13 rejects clients that offer only TLS 1.2. Older versions are always rejected.
+	RequireTLS13 bool
 	// Protocols are offered by ALPN, the preferred one first.
 	Protocols []string
 	// Interval is how often the files are polled. Defaults to 1 s.
@@ -108,6 +110,10 @@ func New(opts Options) (*Store, error) {
 
 func (s *Store) newConfig() *tls.Config {
 	clientAuth := map[ClientAuth]tls.ClientAuthType{ClientAuthRequest: tls.VerifyClientCertIfGiven, ClientAuthRequire: tls.RequireAndVerifyClientCert}
+	minVersion := uint16(tls.VersionTLS12)
+	if s.opts.RequireTLS13 {
+		minVersion = tls.VersionTLS13
+	}
 	return &tls.Config{
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			files := s.names.Load()
@@ -121,7 +127,7 @@ func (s *Store) newConfig() *tls.Config {
 			return pick(list, hello), nil
 		},
 		ClientAuth:   clientAuth[s.opts.ClientAuth],
-		MinVersion:   tls.VersionTLS12,
+		MinVersion:   minVersion,
 		CipherSuites: modernSuites(),
 		NextProtos:   s.opts.Protocols,
 		Time:         s.opts.Now,

@@ -59,7 +59,7 @@ func TestEverySettingIsRead(t *testing.T) {
 					Certificates: []config.CertificateFiles{
 						{CertFile: in("tls/a.crt"), KeyFile: in("tls/a.key")}, {CertFile: "/b.crt", KeyFile: "/b.key"},
 					},
-					ClientCAFile: in("clients.pem"), ClientAuth: "request",
+					ClientCAFile: in("clients.pem"), ClientAuth: "request", MinVersion: "1.2",
 				},
 				ProxyFrom: []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("fd01::1/128")},
 			},

@@ -107,6 +107,7 @@ type ListenTLS struct {
 	FromDocuments bool
 	ClientCAFile  string
 	ClientAuth    string
+	MinVersion    string // "1.2" or "1.3"
 }
 
 // CertificateFiles holds the paths of a certificate chain and its key, both in PEM.
@@ -132,6 +133,7 @@ func (t *ListenTLS) decode(o *object) {
 	o.file("client_ca_file", &t.ClientCAFile).doc("PEM file with the CAs that sign client certificates; requires client_auth.")
 	o.choice("client_auth", &t.ClientAuth, "none", "request", "require").or("none").
 		doc("Whether clients are asked for a certificate; request also accepts clients without one.")
+	o.choice("min_version", &t.MinVersion, "1.2", "1.3").or("1.2").doc("Oldest version of TLS that clients may use.")
 }
 
 // validateListeners checks the data listeners, and the addresses of all listeners.
