@@ -26,7 +26,8 @@ exist where the edge runs. For each route that rewrites paths, it shows an examp
 		Example: `  grayfed validate /etc/grayfed/edge.yaml
   grayfed validate edge.yaml documents/
   helm template my-routes | grayfed validate -
-  grayfed validate -o json documents/ | jq .problems`,
+  grayfed validate -o json documents/ | jq .problems
+  grayfed validate -o sarif documents/ > grayfed.sarif`,
 		Args: argumentCount(1, math.MaxInt, "name files or folders: grayfed validate edge.yaml documents/"),
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			for n := range paths {
@@ -35,22 +36,32 @@ exist where the edge runs. For each route that rewrites paths, it shows an examp
 				}
 			}
 			report, err := config.Validate(paths)
-			var problems config.Problems
-			if err != nil && !errors.As(err, &problems) {
+			v := newValidation(report, asProblems(err))
+			if as == asSARIF {
+				err = writeSARIF(cmd.OutOrStdout(), v.Problems, v.Warnings, nil)
+			} else {
+				err = as.print(cmd, v, v.text())
+			}
+			if err != nil {
 				return err
 			}
-			v := newValidation(report, problems)
-			if err := as.print(cmd, v, v.text()); err != nil {
-				return err
-			}
-			if len(problems) > 0 {
+			if !v.Valid {
 				return exitError{code: exitFailure}
 			}
 			return nil
 		},
 	}
-	as.register(command)
+	as.registerWithSARIF(command)
 	return command
+}
+
+// asProblems returns the problems that an error holds. Any other error becomes one problem
+// without a file, so that programs which read the output learn of every failure.
+func asProblems(err error) config.Problems {
+	if problems, ok := errors.AsType[config.Problems](err); ok || err == nil {
+		return problems
+	}
+	return config.Problems{{Found: "an error (" + err.Error() + ")", Allowed: "no error"}}
 }
 
 // validation is what validate prints.
