@@ -18,6 +18,7 @@ LAB_FLAGS  ?=
 BENCH      ?= .
 SOAK       ?= 1
 PEERBENCH_FLAGS ?=
+POLICY_FILES ?= deploy/policy/example
 
 .PHONY: help
 help: ## List the targets
@@ -65,6 +66,15 @@ consul: ## Fetch the Consul agent that the tests and the lab run, unless it is i
 grpcurl: # the gRPC client that the documentation and its tests use
 	@command -v grpcurl >/dev/null || go build -trimpath -ldflags '-s -w' -modfile=.tools/grpcurl.mod -o .cache/grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl
 
+.PHONY: conftest
+conftest: # runs the policies of deploy/policy
+	@command -v conftest >/dev/null || go build -trimpath -ldflags '-s -w' -modfile=.tools/conftest.mod -o .cache/conftest github.com/open-policy-agent/conftest
+
+.PHONY: policy
+policy: conftest ## Test the policies of deploy/policy, and check POLICY_FILES with them
+	PATH="$$PATH:$(CURDIR)/.cache" conftest verify --strict --policy deploy/policy/rules
+	PATH="$$PATH:$(CURDIR)/.cache" deploy/policy/check.sh $(POLICY_FILES)
+
 .PHONY: lab
 lab: build consul nets ## Run three zones in network namespaces, with Consul, as root (LAB_FLAGS='--for 30s')
 	$(BIN) dev --namespaces $(LAB_FLAGS)
@@ -94,12 +104,12 @@ browser: # for the test of CORS
 	@command -v chromium >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
 
 .PHONY: test
-test: consul nets grpcurl containers balancers promtool browser ## Run every test
+test: consul nets grpcurl conftest containers balancers promtool browser ## Run every test
 	go vet $(PACKAGES)
 	go test -timeout 10m $(PACKAGES)
 
 .PHONY: race
-race: consul nets grpcurl containers balancers promtool browser ## Run every test under the race detector (needs a C compiler)
+race: consul nets grpcurl conftest containers balancers promtool browser ## Run every test under the race detector (needs a C compiler)
 	@command -v $${CC:-gcc} >/dev/null || { apt-get update -qq && apt-get install -y -qq gcc libc6-dev; }
 	CGO_ENABLED=1 go test -race -short -timeout 20m $(PACKAGES)
 

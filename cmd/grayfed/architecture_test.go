@@ -75,6 +75,7 @@ var mayImport = map[string][]string{
 	"deploy/systemd":      {}, // a test of the unit
 	"deploy/loadbalancer": {}, // a test of the files there
 	"deploy/prometheus":   {}, // a test of the files there
+	"deploy/policy":       {}, // a test of the files there
 	"deploy/consul":       {}, // a test of edges with Consul
 	// Everyday troubles, for a test of edge.
 	"edge/simulation": {"edge/exchange", "edge/gateway", "edge/forward", "edge/health", "edge/route", "federation"},
