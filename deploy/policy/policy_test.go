@@ -70,7 +70,7 @@ func TestRegoTests(t *testing.T) {
 
 func TestExamplesAreValidAndPass(t *testing.T) {
 	findConftest(t)
-	for _, path := range []string{"example"} {
+	for _, path := range []string{"example", "../gitops/base/documents"} {
 		if report, err := config.Validate([]string{path}); err != nil || report.Documents == nil {
 			t.Errorf("%s is invalid or has no documents: %v", path, err)
 		}
