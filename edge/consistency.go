@@ -5,23 +5,18 @@ import (
 
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/consistency"
-	"github.com/grayfed/grayfed/federation/wait"
 )
 
 // newChecker creates the consistency check of the instances and, if they come from etcd, of the
 // documents.
 func (e *Edge) newChecker(context.Context) error {
 	views := map[string]consistency.View{consistency.Instances: instancesView{e}}
-	if e.documentsView != nil {
-		views[consistency.Documents] = e.documentsView
+	if e.workspaces != nil {
+		views[consistency.Documents] = e.workspaces
 	}
 	e.consistency = consistency.New(consistency.Options{Views: views, Transport: e.gossip, Log: e.log, Registerer: e.metrics})
 	return nil
 }
-
-// announceSoon has this edge's state gossiped without waiting for the next tick. Call it when the
-// summary of documentsView has changed. It does not block.
-func (e *Edge) announceSoon() { wait.Wake(e.announceNow) }
 
 // observeSibling passes the summaries of another edge to the consistency check. Only live edges are
 // compared.

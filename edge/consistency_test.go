@@ -50,7 +50,7 @@ func startSiblings(t *testing.T, count int, tune ...func(n int, p *config.Bootst
 
 func (r *running) summary(view string) consistency.Summary {
 	if view == consistency.Documents {
-		return r.edge.documentsView.Summary()
+		return r.edge.workspaces.Summary()
 	}
 	return instancesView{r.edge}.Summary()
 }

@@ -75,8 +75,7 @@ type Edge struct {
 	failover   *controller.Controller // nil without a failover section
 	dnsServer  *dnsserver.Server      // nil without a dns section
 
-	consistency   *consistency.Checker
-	documentsView consistency.View // set before newChecker; nil if the documents come from a folder
+	consistency *consistency.Checker
 
 	data        dataListeners
 	peer        peerListener

@@ -124,8 +124,8 @@ func (e *Edge) announce(snap *federation.Snapshot) {
 		ViewAge:  e.registry.Status().ViewAge,
 		Lag:      e.consistency.Lag(),
 	}
-	if e.documentsView != nil {
-		state.Documents = e.documentsView.Summary()
+	if e.workspaces != nil {
+		state.Documents = e.workspaces.Summary()
 	}
 	if e.failover != nil {
 		state.DNSWeight, state.EntryState, state.ConsulStale = e.failover.Announcement()

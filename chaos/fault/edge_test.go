@@ -25,7 +25,7 @@ type oneZone struct {
 	*machine  // for the names of its parts
 	t         *testing.T
 	documents string
-	files     config.Certificate
+	files     config.CertificateFiles
 	url       string
 	stop      func()
 }

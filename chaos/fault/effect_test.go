@@ -207,7 +207,7 @@ func TestEffectOnEdges(t *testing.T) {
 }
 
 // pair writes a certificate of its own for a time.
-func pair(t testing.TB, files config.Certificate, notBefore, notAfter time.Time) {
+func pair(t testing.TB, files config.CertificateFiles, notBefore, notAfter time.Time) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -235,6 +235,6 @@ func pair(t testing.TB, files config.Certificate, notBefore, notAfter time.Time)
 }
 
 // pairIn names a certificate's files.
-func pairIn(folder string) config.Certificate {
+func pairIn(folder string) config.CertificateFiles {
 	return config.CertificateFiles{CertFile: filepath.Join(folder, "edge.crt"), KeyFile: filepath.Join(folder, "edge.key")}
 }

@@ -23,6 +23,7 @@ const (
 	edgeEnv      = "GRAYFED_EDGE" // URLs of edges, separated by commas, the nearest first
 	tokenFileEnv = "GRAYFED_TOKEN_FILE"
 	caFileEnv    = "GRAYFED_CA_FILE"
+	workspaceEnv = "GRAYFED_WORKSPACE"
 )
 
 // edgesFromEnv returns the edges to call if no flag names any.
@@ -64,13 +65,14 @@ func (c *credentials) resolve() error {
 // connection is how a command reaches an edge.
 type connection struct {
 	credentials
-	edge string
+	edge    string
+	timeout time.Duration // of each call; defaults to callTimeout
 }
 
 // attach adds the connection's flags to a command, and has it call run with a client.
 func (c *connection) attach(command *cobra.Command, run func(client *api.Client, args []string) error) {
 	command.RunE = func(_ *cobra.Command, args []string) error {
-		client, err := c.client(callTimeout)
+		client, err := c.client(cmp.Or(c.timeout, callTimeout))
 		if err != nil {
 			return err
 		}

@@ -27,8 +27,8 @@ func newEdgeCommand() *cobra.Command {
 		Short: "Run the edge of one zone",
 		Long: `Runs the edge of one zone with the settings in FILE. The edge proxies requests on the
 data port, serves its HTTP API on the admin port, and joins the other edges through gossip
-and etcd. Routes, services and releases come from the documents that FILE names, which
-are reloaded when they change. If FILE is invalid, each problem is printed on one line.
+and etcd. Routes, services and releases come from documents: those in etcd, or the
+files that FILE names, which are reloaded when they change. If FILE is invalid, each problem is printed on one line.
 
 On SIGTERM the edge fails its readiness check, serves until load balancers have noticed,
 and lets requests in flight finish. A second SIGTERM ends it immediately.

@@ -17,16 +17,16 @@ const callTimeout = 10 * time.Second
 
 func newGetCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use:   "get federation|services|instances|releases|routes|failover|events|config",
+		Use:   "get federation|services|instances|releases|routes|documents|workspaces|secrets|failover|events|config",
 		Short: "Show what an edge knows",
 		Long: `Shows one edge's view of the federation: edges, services, instances, releases, routes,
-DNS failover, recent events, and the edge's own settings.`,
+documents, workspaces, secrets, DNS failover, recent events, and the edge's own settings.`,
 		Example: `  grayfed get federation
   grayfed get instances user-service
   grayfed get routes --edge http://127.0.0.1:9082 -o yaml`,
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return usageError(fmt.Errorf("name what to get: federation, services, instances, releases, routes, failover, events or config"))
+			return usageError(fmt.Errorf("name what to get: federation, services, instances, releases, routes, documents, workspaces, secrets, failover, events or config"))
 		},
 	}
 	command.AddCommand(
@@ -55,7 +55,7 @@ DNS failover, recent events, and the edge's own settings.`,
 			Use: "events", Short: "List recent events, the oldest first", Aliases: []string{"event"}, Args: noArguments,
 			Example: "  grayfed get events | tail",
 		}, new(connection), (*api.Client).LatestEvents, eventsTable),
-		newGetConfigCommand(),
+		newGetConfigCommand(), newGetDocumentsCommand(), newGetWorkspacesCommand(), newGetSecretsCommand(),
 	)
 	return command
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -16,17 +15,55 @@ import (
 )
 
 func newHistoryCommand() *cobra.Command {
+	var in workspaceConnection
 	command := &cobra.Command{
-		Use:     "history instances",
-		Short:   "Show who changed what, and when",
-		Example: "  grayfed history instances user-service",
+		Use:   "history [instances]",
+		Short: "Show who changed the documents or the instances, and when",
+		Long: `Lists the generations of a workspace, the newest first. * marks the active one. How many are
+kept is set by history in edge.yaml.`,
+		Example: "  grayfed history\n  grayfed history --workspace payments -o json\n  grayfed history instances user-service",
 		Args:    knownCommand,
-		RunE: func(*cobra.Command, []string) error {
-			return usageError(errors.New("name the history to show: instances"))
-		},
 	}
+	in.registerWorkspace(command)
+	limit := command.Flags().Int("limit", api.DefaultHistoryLimit, fmt.Sprintf("number of generations to list, at most %d", api.MaxHistoryLimit))
+	complete(command, "limit", cobra.NoFileCompletions)
 	command.AddCommand(newInstanceHistoryCommand())
-	return command
+	return query(command, &in.connection, func(client *api.Client, ctx context.Context) (*api.History, error) {
+		return client.History(ctx, in.workspace(), *limit)
+	}, func(h *api.History) string { return generationsTable(in.workspace(), h) })
+}
+
+func generationsTable(workspace string, history *api.History) string {
+	var active int64
+	if len(history.Generations) > 0 {
+		active, _ = history.Generations[0].ActiveIn("")
+	}
+	var notes strings.Builder
+	rows := collect(history.Generations, func(g federation.Generation) []string {
+		number := strconv.FormatInt(g.Number, 10)
+		if g.Number == active {
+			number += "*"
+		}
+		if g.State == federation.GenerationReverted {
+			fmt.Fprintf(&notes, "%d was reverted: %s\n", g.Number, g.Reason)
+		}
+		return []string{
+			number, g.Time.UTC().Format(time.RFC3339), stateOf(&g), g.Action, fmt.Sprintf("+%d ~%d -%d", g.Added, g.Changed, g.Removed),
+			cmp.Or(g.Author, g.Client), short(g.Commit), g.Message,
+		}
+	})
+	if history.More {
+		notes.WriteString("There are older generations: raise --limit.\n")
+	}
+	head := []string{"GENERATION", "TIME", "STATE", "ACTION", "DOCUMENTS", "AUTHOR", "COMMIT", "MESSAGE"}
+	return formatTable(head, rows, "workspace "+workspace+" has no generation; grayfed get workspaces lists the others") + notes.String()
+}
+
+func stateOf(g *federation.Generation) string {
+	if g.State == federation.GenerationTrial {
+		return "trial in " + g.Zone
+	}
+	return string(g.State)
 }
 
 func newInstanceHistoryCommand() *cobra.Command {

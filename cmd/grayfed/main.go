@@ -1,5 +1,5 @@
-// Command grayfed runs an edge, registers and drains instances, shows what an edge knows, and runs
-// failover drills.
+// Command grayfed runs an edge, registers and drains instances, changes the documents of a
+// federation, shows what an edge knows, and runs failover drills.
 package main
 
 import (
@@ -25,6 +25,11 @@ const (
 	exitOK      = 0
 	exitFailure = 1
 	exitUsage   = 2
+	// These are for the commands that change or compare documents.
+	exitDiffers     = 4
+	exitConflict    = 5
+	exitReverted    = 6
+	exitUnavailable = 7
 )
 
 func main() {
@@ -74,11 +79,11 @@ func newRootCommand() *cobra.Command {
 A request with the header x-release-tag: NAME reaches a healthy instance of that release
 in whichever zone has one.
 
-GRAYFED_EDGE, GRAYFED_TOKEN_FILE and GRAYFED_CA_FILE are the defaults of --edge,
---token-file and --ca-file.
+GRAYFED_EDGE, GRAYFED_TOKEN_FILE, GRAYFED_CA_FILE and GRAYFED_WORKSPACE are the defaults of
+--edge, --token-file, --ca-file and --workspace.
 
 Exit codes: 0 success, 1 failure, 2 invalid flags or arguments, 3 a drill could not be
-completed. register exits with the code of its program.`,
+completed, 4 to 7 see grayfed apply --help. register exits with the code of its program.`,
 		Version:       version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -90,6 +95,7 @@ completed. register exits with the code of its program.`,
 		newDevCommand(), newDevEtcdCommand(), newDevInstanceCommand(),
 		newEdgeCommand(), newRegisterCommand(),
 		newGetCommand(), newHistoryCommand(), newExplainCommand(), newDrainCommand(), newUndrainCommand(), newWeightCommand(),
+		newApplyCommand(), newDiffCommand(), newRollbackCommand(), newResolveCommand(), newSecretCommand(),
 		newValidateCommand(), newSchemaCommand(), newHealthcheckCommand(), newDrillCommand(), newVersionCommand(),
 	)
 	return root

@@ -175,7 +175,13 @@ func eventsTable(list *api.Events) string {
 		if e.Instance != "" {
 			about = e.Service + "/" + e.Instance
 		}
+		if e.Workspace != "" {
+			about = "workspace " + e.Workspace
+		}
 		var facts []string
+		if e.Generation != 0 {
+			facts = append(facts, strings.TrimSuffix(fmt.Sprintf("generation %d by %s", e.Generation, e.Author), " by "))
+		}
 		if e.Status != "" {
 			facts = append(facts, e.Status)
 		}

@@ -30,12 +30,7 @@ exist where the edge runs. For each route that rewrites paths, it shows an examp
   grayfed validate -o sarif documents/ > grayfed.sarif`,
 		Args: argumentCount(1, math.MaxInt, "name files or folders: grayfed validate edge.yaml documents/"),
 		RunE: func(cmd *cobra.Command, paths []string) error {
-			for n := range paths {
-				if paths[n] == "-" {
-					paths[n] = "/dev/stdin"
-				}
-			}
-			report, err := config.Validate(paths)
+			report, err := config.Validate(withStdin(paths))
 			v := newValidation(report, asProblems(err))
 			if as == asSARIF {
 				err = writeSARIF(cmd.OutOrStdout(), v.Problems, v.Warnings, nil)

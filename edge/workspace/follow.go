@@ -154,7 +154,9 @@ func (m *Manager) reconcile(ctx context.Context, reread []string) error {
 		return cmp.Compare(view.Workspace(a.name).Pointer.Revision, view.Workspace(b.name).Pointer.Revision)
 	})
 	m.activating.Store(true)
-	defer m.activating.Store(false)
+	if reread != nil && candidates == nil { // the target may run documents that no workspace has
+		_ = m.activate(next, nil) // they were valid before
+	}
 	m.activateCandidates(next, candidates)
 	m.setState(old, next)
 	return nil
@@ -299,6 +301,7 @@ func (m *Manager) setState(old, next *state) {
 	}
 	next.usable = next.usable || complete
 	m.state.Store(next)
+	m.activating.Store(false)
 	m.opts.Target.SetProblem(next.problem())
 	if next.usable && next.revision != 0 {
 		m.markReady()

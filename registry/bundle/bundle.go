@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
 // schema is the version of the stored formats. It changes only when older edges must not use
@@ -47,7 +49,9 @@ type Document struct {
 // Bundle is the documents of one workspace. It is immutable. The zero value has no documents,
 // and is not stored.
 type Bundle struct {
-	Hash     string // SHA-256 of manifest
+	Hash string // SHA-256 of manifest
+	// Digest is the sum of the fingerprints of the documents' texts.
+	Digest   federation.Fingerprint
 	manifest string
 	chunks   []*chunk
 }
@@ -71,6 +75,7 @@ type chunk struct {
 	hash      string // SHA-256 of data
 	data      string
 	documents []Document // parts of data
+	digest    federation.Fingerprint
 }
 
 func hashOf(data string) string {
@@ -127,7 +132,8 @@ func build(of owner, documents []Document, base *Bundle) (*Bundle, error) {
 				return nil, err
 			}
 		}
-		b.chunks, m.Chunks = append(b.chunks, c), append(m.Chunks, c.hash)
+		b.add(c)
+		m.Chunks = append(m.Chunks, c.hash)
 		start, size, total = i+1, 0, total+len(c.data)
 	}
 	if total > MaxSize || len(b.chunks) > maxChunks {
@@ -137,6 +143,8 @@ func build(of owner, documents []Document, base *Bundle) (*Bundle, error) {
 	b.manifest, b.Hash = string(data), hashOf(string(data))
 	return b, err
 }
+
+func (b *Bundle) add(c *chunk) { b.chunks, b.Digest = append(b.chunks, c), b.Digest.Add(c.digest) }
 
 func endsChunk(name string) bool {
 	h := fnv.New32a()
@@ -165,6 +173,7 @@ func parseChunk(hash, data string) (*chunk, error) {
 			return nil, fmt.Errorf("chunk %s is not a list of documents", Short(hash))
 		}
 		c.documents, rest = append(c.documents, Document{name, body[:length]}), body[length:]
+		c.digest = c.digest.Add(federation.FingerprintOf("", 0, []byte(body[:length])))
 	}
 	return c, nil
 }
@@ -218,7 +227,7 @@ func load(of owner, hash string, known *Bundle, readManifests, readChunks reader
 			}
 			last = d.Name
 		}
-		b.chunks = append(b.chunks, chunks[h])
+		b.add(chunks[h])
 	}
 	return b, nil
 }

@@ -1,0 +1,343 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
+)
+
+const changeExitCodes = `Exit codes: 0 success, 1 invalid documents or another failure, 2 invalid flags, 4 there are
+differences (only with --exit-code), 5 somebody else has changed the workspace or is changing it,
+6 the change was reverted, 7 an edge or etcd is unavailable.`
+
+// changeTimeout limits a call that plans or writes. Decoding 100,000 new routes takes about 30 s.
+const changeTimeout = 2 * time.Minute
+
+// change is a command that proposes a change of a workspace.
+type change struct {
+	workspaceConnection
+	api.Proposal
+	action api.Action
+	as     format
+
+	paths                 []string
+	requestsFile          string
+	commitTime            string
+	dryRun, yes, exitCode bool
+	warnings              []config.Problem // about the files
+}
+
+func newApplyCommand() *cobra.Command {
+	c := &change{action: api.ActionApply}
+	command := &cobra.Command{
+		Use:   "apply -f PATH...",
+		Short: "Change the documents of all edges, or of none",
+		Long: `Adds the documents in the files to a workspace, and replaces those with the same kind and name.
+It validates them as the edges do, shows the difference, asks if it runs in a terminal, and waits
+until every living edge runs the change. If an edge rejects it or does not confirm it in time,
+all edges go back to the previous generation. The edges need documents: etcd in edge.yaml.
+
+With --zone, one zone runs the change first. If its errors or latency get worse than before and
+than in the other zones, the change is reverted. The edges finish a trial by themselves.
+
+In a Git checkout without local changes to the files, the history records the last commit.
+
+` + changeExitCodes,
+		Example: `  grayfed apply -f documents/ --prune
+  grayfed apply -f orders.yaml --workspace shop -m 'raise the timeout of orders'
+  grayfed apply -f documents/ --zone az1 --for 2m
+  grayfed apply -f documents/ --dry-run -o sarif`,
+	}
+	c.registerFiles(command)
+	c.registerRollout(command)
+	command.Flags().BoolVar(&c.KeepOnTimeout, "keep-on-timeout", false, "keep the change even if some edges do not confirm it in time")
+	command.Flags().StringVar(&c.Commit, "commit", "", "Git commit of the files (default: the last one of their checkout)")
+	command.Flags().StringVar(&c.commitTime, "commit-time", "", "time of that commit, in RFC 3339")
+	return c.attachTo(command, "commit", "commit-time")
+}
+
+func newDiffCommand() *cobra.Command {
+	c := &change{action: api.ActionApply, dryRun: true}
+	command := &cobra.Command{
+		Use:   "diff -f PATH...",
+		Short: "Show what apply would change",
+		Long: `Validates documents together with all workspaces, and shows which would be added, changed and
+removed, and which sample requests would go elsewhere. It is the same as apply --dry-run.
+
+The samples are made from the routes. --requests adds your own, one per line:
+  POST shop.example.com/orders?draft=1 x-release-tag:v2-beta
+
+` + changeExitCodes,
+		Example: `  grayfed diff -f documents/ --prune
+  grayfed diff -f documents/ --prune --exit-code -o json`,
+	}
+	c.registerFiles(command)
+	return c.attachTo(command)
+}
+
+func newRollbackCommand() *cobra.Command {
+	c := &change{action: api.ActionRollback, Proposal: api.Proposal{Rollback: true}}
+	command := &cobra.Command{
+		Use:   "rollback [GENERATION]",
+		Short: "Go back to earlier documents on all edges",
+		Long: `Makes the documents of an earlier generation the newest one. Without GENERATION, it takes the one
+before the active one, or ends a change that is still in progress. Secrets stay as they are.
+A rollback is kept even if some edges do not confirm it in time.
+
+` + changeExitCodes,
+		Example:           "  grayfed rollback\n  grayfed rollback 7 --workspace shop --dry-run",
+		Args:              argumentCount(0, 1, "name one generation, or none for the previous one"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		PreRunE: func(_ *cobra.Command, args []string) (err error) {
+			if len(args) == 0 {
+				return nil
+			}
+			if c.To, err = strconv.ParseInt(args[0], 10, 64); err != nil || c.To < 1 {
+				return usageError(fmt.Errorf("found %q, allowed a generation from grayfed history", args[0]))
+			}
+			return nil
+		},
+	}
+	c.registerRollout(command)
+	return c.attachTo(command)
+}
+
+func newResolveCommand() *cobra.Command {
+	c := &change{action: api.ActionResolve, yes: true}
+	command := &cobra.Command{
+		Use:   "resolve --use edges|etcd",
+		Short: "Decide between the edges and etcd after a restore",
+		Long: `If etcd was restored from a backup, edges keep their newer documents and secrets, and accept no
+change of the workspace. They also keep their documents if a pointer or bundle in etcd is broken.
+grayfed get workspaces shows that. This command ends it with a new generation:
+
+  --use edges   writes what this edge runs to etcd
+  --use etcd    has all edges run what etcd has; their newer documents and secrets are lost
+
+` + changeExitCodes,
+		Example: "  grayfed resolve --use edges\n  grayfed resolve --use etcd --workspace shop",
+		Args:    noArguments,
+		PreRunE: func(*cobra.Command, []string) error {
+			if c.Use != "edges" && c.Use != "etcd" {
+				return usageError(errors.New("choose --use edges or --use etcd"))
+			}
+			return nil
+		},
+	}
+	command.Flags().StringVar(&c.Use, "use", "", "whose documents and secrets to use: edges or etcd")
+	completeWords(command, "use", "edges", "etcd")
+	c.registerOrigin(command)
+	return c.attachTo(command)
+}
+
+func (c *change) registerFiles(command *cobra.Command) {
+	flags := command.Flags()
+	flags.StringArrayVarP(&c.paths, "filename", "f", nil, "file or folder with documents, or - for standard input; more may follow")
+	flags.BoolVar(&c.Prune, "prune", false, "remove the workspace's documents that are not in the files")
+	flags.StringVar(&c.requestsFile, "requests", "", "file with sample requests, one per line: [METHOD] [HOST]/PATH [HEADER:VALUE...]")
+	flags.BoolVar(&c.exitCode, "exit-code", false, "in a dry run, exit with 4 if there are differences")
+	completeFiles(command, "filename", "yaml", "yml", "json")
+	completeFiles(command, "requests")
+	command.PreRunE = func(_ *cobra.Command, args []string) error {
+		if c.paths == nil {
+			return usageError(fmt.Errorf("name the documents: %s -f documents/", command.CommandPath()))
+		}
+		if c.exitCode && !c.dryRun {
+			return usageError(errors.New("--exit-code needs --dry-run"))
+		}
+		c.paths = append(c.paths, args...) // as from -f *.yaml
+		return nil
+	}
+}
+
+func (c *change) registerOrigin(command *cobra.Command) {
+	command.Flags().StringVarP(&c.Message, "message", "m", "", "why, for the history")
+	command.Flags().StringVar(&c.Author, "author", "", "who, for the history (default: the author of the Git commit, else the user)")
+	complete(command, "message", cobra.NoFileCompletions)
+	complete(command, "author", cobra.NoFileCompletions)
+}
+
+func (c *change) registerRollout(command *cobra.Command) {
+	c.registerOrigin(command)
+	flags := command.Flags()
+	flags.BoolVar(&c.dryRun, "dry-run", false, "show the difference and change nothing")
+	flags.BoolVarP(&c.yes, "yes", "y", false, "do not ask")
+	flags.StringVar(&c.Zone, "zone", "", "zone that runs the change first, as a trial")
+	flags.DurationVar((*time.Duration)(&c.For), "for", 2*time.Minute, "length of the trial")
+	flags.IntVar(&c.MinRequests, "min-requests", 0, "revert a trial whose zone got fewer requests than this")
+	flags.DurationVar((*time.Duration)(&c.Timeout), "timeout", api.DefaultRolloutTimeout, "how long edges have to confirm the change")
+	for _, flag := range []string{"zone", "for", "min-requests", "timeout"} {
+		complete(command, flag, cobra.NoFileCompletions)
+	}
+}
+
+// attachTo adds the flags that all changes have, and makes the command run c. The flags in
+// withoutFiles take no file names.
+func (c *change) attachTo(command *cobra.Command, withoutFiles ...string) *cobra.Command {
+	for _, flag := range withoutFiles {
+		complete(command, flag, cobra.NoFileCompletions)
+	}
+	c.as.registerWithSARIF(command)
+	c.registerWorkspace(command)
+	c.timeout = changeTimeout
+	c.attach(command, func(client *api.Client, _ []string) error {
+		if c.Zone == "" && (command.Flags().Changed("for") || c.MinRequests != 0) {
+			return usageError(errors.New("--for and --min-requests need --zone"))
+		} else if c.Zone == "" {
+			c.For = 0
+		}
+		outcome, err := c.run(command, client)
+		return c.finish(command, outcome, err)
+	})
+	return command
+}
+
+// run proposes the change and waits for it. It returns what is known even with an error.
+func (c *change) run(command *cobra.Command, client *api.Client) (*api.Outcome, error) {
+	ctx := command.Context()
+	if err := c.prepare(ctx); err != nil {
+		return nil, err
+	}
+	asks := !c.dryRun && !c.yes && isTerminal(command.InOrStdin())
+	if c.dryRun || asks {
+		outcome, err := client.Propose(ctx, c.workspace(), api.ActionDiff, c.Proposal)
+		if err != nil {
+			return nil, err
+		}
+		c.say(command, "%s", planText(&outcome.Plan, c.warnings))
+		if c.dryRun || len(outcome.Plan.Differences) == 0 && !c.Rollback {
+			return outcome, nil
+		}
+		if !confirm(command) {
+			return outcome, errors.New("cancelled, nothing was changed")
+		}
+		c.IfGeneration = &outcome.Plan.Generation
+	}
+	began := time.Now()
+	outcome, err := client.Propose(ctx, c.workspace(), c.action, c.Proposal)
+	if _, lost := errors.AsType[*api.UnreachableError](err); lost && !errors.Is(err, unix.ECONNREFUSED) || ctx.Err() != nil && err != nil {
+		err = fmt.Errorf("%w; grayfed history shows whether the change was written", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !asks {
+		c.say(command, "%s", planText(&outcome.Plan, c.warnings))
+	}
+	if outcome.Progress == nil {
+		return outcome, nil
+	}
+	return outcome, c.follow(command, client, outcome, began)
+}
+
+// prepare reads the files and fills in who makes the change.
+func (c *change) prepare(ctx context.Context) (err error) {
+	if c.commitTime != "" {
+		if c.CommitTime, err = time.Parse(time.RFC3339, c.commitTime); err != nil {
+			return usageError(fmt.Errorf("--commit-time: found %q, allowed a time such as 2026-03-02T09:14:00Z", c.commitTime))
+		}
+	}
+	if c.requestsFile != "" {
+		if c.Requests, err = readRequests(c.requestsFile); err != nil {
+			return err
+		}
+	}
+	var files []config.File
+	if files, c.warnings, err = config.ReadFiles(withStdin(c.paths)); err != nil {
+		return err
+	}
+	for _, file := range files {
+		c.Files = append(c.Files, api.File{Name: file.Name, Content: string(file.Data)})
+	}
+	if !c.dryRun {
+		c.Origin = completeOrigin(ctx, c.Origin, c.paths)
+	}
+	return nil
+}
+
+// follow waits until a generation is done, and keeps outcome.Progress up to date. If the edge
+// stops answering, it asks the others in GRAYFED_EDGE.
+func (c *change) follow(command *cobra.Command, client *api.Client, outcome *api.Outcome, began time.Time) error {
+	ctx, p := command.Context(), outcome.Progress
+	cancelled := p.State == federation.GenerationReverted // by this rollback
+	clients, answered, told := c.withOthers(client), time.Now(), ""
+	var toldAt time.Time
+	if p.State == federation.GenerationTrial {
+		c.say(command, "\ngeneration %d runs in zone %s for %s; grayfed rollback ends the trial\n", p.Number, p.Zone, time.Duration(p.For))
+	}
+	for n := 0; !p.Done; {
+		next, err := clients[n%len(clients)].Progress(ctx, p.Workspace, p.Number, time.Second)
+		switch {
+		case ctx.Err() != nil:
+			return fmt.Errorf("stopped waiting; the edges still apply or revert generation %d, and grayfed rollback takes it back", p.Number)
+		case err != nil && (exitCodeOf(err) != exitUnavailable || time.Since(answered) > callTimeout):
+			return fmt.Errorf("generation %d is written, and grayfed history shows how it ends: %w", p.Number, err)
+		case err != nil:
+			n++
+			wait.Sleep(ctx, 100*time.Millisecond)
+			continue
+		case next.ID != p.ID:
+			return exitError{exitConflict, fmt.Errorf("etcd has lost generation %d, and has another with that number", p.Number)}
+		}
+		p, outcome.Progress, answered = next, next, time.Now()
+		if line := progressText(p); !p.Done && line != told && time.Since(toldAt) >= 10*time.Second {
+			c.say(command, "%s\n", line)
+			told, toldAt = line, time.Now()
+		}
+	}
+	if p.State != federation.GenerationApplied && !cancelled {
+		return exitError{exitReverted, fmt.Errorf("generation %d was reverted: %s\n%s", p.Number, p.Reason, strings.TrimSpace(resultText(p, time.Since(began))))}
+	}
+	c.say(command, "\n%s", resultText(p, time.Since(began)))
+	if p.Silent != nil && !c.KeepOnTimeout {
+		return exitError{exitUnavailable, fmt.Errorf("edge %s did not confirm generation %d within %s", strings.Join(p.Silent, ", "), p.Number, time.Duration(p.Timeout))}
+	}
+	return nil
+}
+
+// say prints text for people. With another output format it goes to standard error, and only if
+// somebody is to be asked.
+func (c *change) say(command *cobra.Command, format string, args ...any) {
+	if c.as.String() == string(asTable) {
+		_, _ = fmt.Fprintf(command.OutOrStdout(), format, args...)
+	} else if !c.dryRun && !c.yes && isTerminal(command.InOrStdin()) {
+		_, _ = fmt.Fprintf(command.ErrOrStderr(), format, args...)
+	}
+}
+
+func isTerminal(in any) bool {
+	file, ok := in.(*os.File)
+	if !ok {
+		return false
+	}
+	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS)
+	return err == nil
+}
+
+func confirm(command *cobra.Command) bool {
+	_, _ = fmt.Fprint(command.ErrOrStderr(), "\nMake this change? [y/N] ")
+	answer := make(chan string, 1)
+	go func() { // it ends with the process if Ctrl-C comes first
+		line, _ := bufio.NewReader(command.InOrStdin()).ReadString('\n')
+		answer <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case text := <-answer:
+		return text == "y" || text == "yes"
+	case <-command.Context().Done():
+		return false
+	}
+}
