@@ -23,6 +23,7 @@ umask 022
 mkdir -m 700 "$dir" # never replace keys that are in use
 cd "$dir"
 openssl rand -base64 32 >gossip.key
+openssl rand -base64 32 >secrets.key
 openssl rand -hex 32 >token
 echo "write $(cat token)" >tokens
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 \

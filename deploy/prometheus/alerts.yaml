@@ -131,7 +131,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Certificate {{ $labels.file }} of edge {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          description: "Replace the file: the edge uses the new one within a second."
+          description: "Replace the file or the secret: the edge uses the new one within a second."
 
       - alert: GrayfedCertificateExpires
         expr: grayfed_certificate_expiration_timestamp_seconds - time() < 86400
@@ -139,7 +139,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Certificate {{ $labels.file }} of edge {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          description: "Replace the file: the edge uses the new one within a second."
+          description: "Replace the file or the secret: the edge uses the new one within a second."
 
       - alert: GrayfedCertificateUnusable
         expr: grayfed_certificates_stale > 0
