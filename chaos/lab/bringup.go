@@ -23,6 +23,8 @@ func (l *Lab) bringUp(ctx context.Context) error {
 		{[]string{etcdPart, consulPart}, "etcd and Consul to listen", l.storesListen},
 		// Instances would retry on their own, but would log errors meanwhile.
 		{[]string{edgePart}, "the edges to be ready", l.onEdges(ready)},
+		{nil, "the sample documents to be applied", l.applySample},
+		{nil, "all edges to run the documents in etcd", l.onEdges(l.following)},
 		{[]string{instancePart}, "all edges to serve all versions", l.onEdges(l.serving)},
 		{nil, "Consul to have a leader", l.consulLeads},
 		{nil, "the edges to be in DNS", l.onEdges(l.resolving)},

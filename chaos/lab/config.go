@@ -45,7 +45,11 @@ cluster: {{.Zone.Name}}
 zone: {{.Zone.Name}}
 region: {{.Zone.Region}}
 data_dir: {{printf "%q" .DataDir}}
+{{- if .SecretsKey}}
+documents: etcd
+{{- else}}
 documents: {{printf "%q" .Documents}}
+{{- end}}
 listen:
   address: {{.Data}}
 {{- with .Secured}}
@@ -88,6 +92,10 @@ failover:
 dns:
   address: {{.DNS}}
   domain: {{.Domain}}
+{{- end}}
+{{- with .SecretsKey}}
+secrets:
+  key_file: {{printf "%q" .}}
 {{- end}}
 log:
   format: text
@@ -136,7 +144,7 @@ spec:
 func (l *Lab) standby(z Zone) bool { return z.Region != l.opts.Zones[0].Region }
 
 // Documents returns the path of a zone's documents. On loopback all zones share one
-// file.
+// file. With [Options.DocumentsInEtcd], edges do not read it.
 func (l *Lab) Documents(zone string) string {
 	if !l.opts.Namespaces {
 		return filepath.Join(l.dir, "documents.yaml")
@@ -153,6 +161,10 @@ func (l *Lab) writeConfig() error {
 			return err
 		}
 	}
+	secretsKey, err := l.secretsKey()
+	if err != nil {
+		return fmt.Errorf("key of the secrets in etcd: %w", err)
+	}
 	for n, z := range l.opts.Zones {
 		dataDir := filepath.Join(l.dir, z.Name, "data")
 		if err := os.MkdirAll(dataDir, 0o755); err != nil {
@@ -166,7 +178,7 @@ func (l *Lab) writeConfig() error {
 			"Zone": z, "DataDir": dataDir, "Documents": l.Documents(z.Name), "AccessLog": l.opts.AccessLog,
 			"Data": l.at(z.Name, z.Data), "Admin": l.at(z.Name, z.Admin), "Gossip": l.at(z.Name, z.Gossip),
 			"Etcd": l.etcdClients(n), "Peers": peers, "Strict": !l.opts.OneRelease,
-			"DNS": l.at(z.Name, z.DNS), "Domain": Domain, "Standby": l.standby(z),
+			"DNS": l.at(z.Name, z.DNS), "Domain": Domain, "Standby": l.standby(z), "SecretsKey": secretsKey,
 		}
 		if l.opts.Namespaces {
 			values["Secured"] = map[string]string{
@@ -202,6 +214,13 @@ func (l *Lab) etcdClients(first int) []string {
 
 func (l *Lab) secretFile(name string) string { return filepath.Join(l.dir, "secrets", name) }
 
+// newKey returns 32 random bytes in base64.
+func newKey() string {
+	key := make([]byte, 32)
+	_, _ = rand.Read(key) // never fails
+	return base64.StdEncoding.EncodeToString(key)
+}
+
 // writeSecrets creates the lab's certificates, token and gossip key.
 func (l *Lab) writeSecrets() (err error) {
 	if err := os.MkdirAll(l.secretFile(""), 0o700); err != nil {
@@ -210,11 +229,9 @@ func (l *Lab) writeSecrets() (err error) {
 	if l.authority, err = newAuthority(l.secretFile("")); err != nil {
 		return fmt.Errorf("create the lab's CA: %w", err)
 	}
-	key := make([]byte, 32)
-	_, _ = rand.Read(key) // never fails
 	l.token = rand.Text()
 	for name, text := range map[string]string{
-		"gossip.key": base64.StdEncoding.EncodeToString(key),
+		"gossip.key": newKey(),
 		"tokens":     "write " + l.token,
 		"token":      l.token,
 	} {

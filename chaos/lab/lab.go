@@ -63,6 +63,9 @@ type Options struct {
 	// OneRelease omits StrictTag. Drills need two releases of the same instances, but edges
 	// warn about that, which would confuse in a demo.
 	OneRelease bool
+	// DocumentsInEtcd has the edges read their documents from etcd instead of files. The lab applies
+	// the sample documents, unless DataDir has documents from an earlier run.
+	DocumentsInEtcd bool
 	// Namespaces makes each zone a network namespace. It needs root.
 	Namespaces bool
 	// Reach is how edges reach other zones in namespaces: "direct", the
@@ -116,6 +119,8 @@ type Lab struct {
 	network   *network   // nil on loopback
 	authority *authority // nil on loopback
 	token     string
+	// userDocuments says that etcd has documents that a user applied in an earlier run.
+	userDocuments bool
 
 	parts    []*part
 	exits    chan exit

@@ -16,6 +16,7 @@ func TestLab(t *testing.T) {
 	binary := program(t)
 	t.Run("a crash leaves nothing for long", func(t *testing.T) { testCrash(t, binary) })
 	t.Run("only root makes namespaces", func(t *testing.T) { testNotRoot(t, binary) })
+	t.Run("documents in etcd", func(t *testing.T) { testDocumentsInEtcd(t, binary) })
 	s := start(t, Options{Binary: binary, Namespaces: true})
 	for _, c := range []struct {
 		name string

@@ -43,6 +43,9 @@ func (l *Lab) serving(ctx context.Context, z Zone, client *api.Client) error {
 	if got, want := len(list.Instances), len(l.partsOf(instancePart)); got != want {
 		return fmt.Errorf("it knows %d of %d instances", got, want)
 	}
+	if l.userDocuments { // they may send the sample requests anywhere
+		return nil
+	}
 	return cmp.Or(l.checkVersion(ctx, z.Name, ""), l.checkVersion(ctx, z.Name, SampleTag))
 }
 

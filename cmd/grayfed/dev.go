@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -25,6 +26,7 @@ func newDevCommand() *cobra.Command {
 		data, admin, gossip, dns []int
 		opts                     lab.Options
 		runFor                   time.Duration
+		documents                string
 	)
 	command := &cobra.Command{
 		Use:   "dev",
@@ -32,15 +34,24 @@ func newDevCommand() *cobra.Command {
 		Long: `Runs zones az1 and az2 (region east) and the standby az3 (region south): an edge
 in each, an etcd, and a sample user-service with version v1 in every zone and
 v2-beta in az1 and az2. Each is a separate process: kill -9 any of them and watch
-the others take over. Ctrl-C stops everything.`,
+the others take over. Ctrl-C stops everything.
+
+The documents are in etcd, and grayfed apply changes them. If --data-dir is used
+again, they stay as they were. With --documents folder, the edges read
+documents.yaml in the data folder instead, which each start writes again.`,
 		Example: `  grayfed dev
   grayfed dev --for 30s
+  grayfed dev --documents folder --data-dir demo
   grayfed dev --data-ports 18081,18082,18083 --etcd-port 12379`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := checkDevFlags(cmd, opts.Namespaces, runFor); err != nil {
 				return usageError(err)
 			}
+			if documents != "" && documents != "etcd" && documents != "folder" {
+				return usageError(fmt.Errorf("--documents: found %q, allowed etcd or folder", documents))
+			}
+			opts.DocumentsInEtcd = documents == "etcd" || documents == "" && !opts.Namespaces
 			for flag, ports := range map[string][]int{"--data-ports": data, "--admin-ports": admin, "--gossip-ports": gossip, "--dns-ports": dns} {
 				if len(ports) != 3 {
 					return usageError(fmt.Errorf("%s takes three ports, one per zone, but got %d", flag, len(ports)))
@@ -56,9 +67,9 @@ the others take over. Ctrl-C stops everything.`,
 				z.Data, z.Admin, z.Gossip, z.DNS = data[n], admin[n], gossip[n], dns[n]
 			}
 			if opts.Namespaces {
-				opts.Replicas, opts.Ready = replicas, func(l *lab.Lab) { printLab(opts.Output, l) }
+				opts.Replicas, opts.Ready = replicas, func(l *lab.Lab) { printLab(opts.Output, l, documentsTour(&opts, l)) }
 			} else {
-				opts.OneRelease, opts.Ready = true, func(*lab.Lab) { printTour(opts.Output, opts.Zones) }
+				opts.OneRelease, opts.Ready = true, func(l *lab.Lab) { printTour(opts.Output, opts.Zones, documentsTour(&opts, l)) }
 			}
 			return runLab(cmd.Context(), opts, runFor)
 		},
@@ -71,6 +82,8 @@ the others take over. Ctrl-C stops everything.`,
 	flags.IntVar(&opts.Etcd, "etcd-port", 2379, "port of the embedded etcd")
 	flags.IntVar(&opts.EtcdPeer, "etcd-peer-port", 2380, "peer port of the embedded etcd")
 	flags.StringVar(&opts.DataDir, "data-dir", "", "folder for data and generated configuration (default: a temporary one, removed at the end)")
+	flags.StringVar(&documents, "documents", "", "where the edges read their documents: etcd or folder (default: etcd, but folder with --namespaces)")
+	completeWords(command, "documents", "etcd", "folder")
 	flags.BoolVar(&opts.Namespaces, "namespaces", false, "give each zone a network namespace and a Consul server; needs root")
 	flags.StringVar(&opts.Reach, "reach", "direct", "with --namespaces, how edges reach other zones: direct or gateway (through their edges)")
 	flags.BoolVar(&opts.AccessLog, "access-log", false, "print a line for every request")
@@ -110,7 +123,36 @@ func runLab(ctx context.Context, opts lab.Options, runFor time.Duration) error {
 	return federation.Run(ctx)
 }
 
-func printTour(out io.Writer, zones []lab.Zone) {
+// documentsTour returns the part of a tour that changes documents. Its commands name the program
+// by its path, since it may not be on PATH.
+func documentsTour(opts *lab.Options, l *lab.Lab) string {
+	zone := opts.Zones[0].Name
+	if !opts.DocumentsInEtcd {
+		return fmt.Sprintf("The edge of %s reloads %s when it changes.\n", zone, l.Documents(zone))
+	}
+	environment := edgeEnv + "=" + l.Edge(zone).Admin
+	if caFile, tokenFile := l.Credentials(); caFile != "" {
+		environment += fmt.Sprintf(" %s=%s %s=%s", caFileEnv, shellWord(caFile), tokenFileEnv, shellWord(tokenFile))
+	}
+	return fmt.Sprintf(`Change the documents of all edges, and take the change back:
+
+  export %s
+  %[2]s get documents -o yaml | sed 's/fallback: permissive/paused: true/' | %[2]s apply -f - -m 'pause v2-beta'
+  curl -s -H 'x-release-tag: v2-beta' %[3]s/api/v1/users/42   # v1 now
+  %[2]s history
+  %[2]s rollback --yes
+`, environment, shellWord(opts.Binary), l.Edge(zone).Data)
+}
+
+// shellWord quotes a path for a shell, if it needs that.
+func shellWord(path string) string {
+	if !regexp.MustCompile(`[^\w./-]`).MatchString(path) {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
+}
+
+func printTour(out io.Writer, zones []lab.Zone, documents string) {
 	first, last := zones[0], zones[len(zones)-1]
 	_, _ = fmt.Fprintf(out, `
 ready
@@ -123,12 +165,13 @@ ready
   dig @127.0.0.1 -p %[4]d +short gateway.%[5]s                           # where DNS sends clients
   pkill -9 -f 'zone az1 .*version v2-beta'                                    # then ask az1 for v2-beta again
 
+%[6]s
 Ctrl-C ends everything.
 
-`, first.Data, last.Data, first.Admin, first.DNS, lab.Domain)
+`, first.Data, last.Data, first.Admin, first.DNS, lab.Domain, documents)
 }
 
-func printLab(out io.Writer, l *lab.Lab) {
+func printLab(out io.Writer, l *lab.Lab, documents string) {
 	zones := lab.DefaultZones()
 	_, _ = fmt.Fprintf(out, "\nready\n\n  nodes  %s\n  parts  %s\n\n", strings.Join(l.Nodes(), ", "), strings.Join(l.Parts(), "\n         "))
 	for _, zone := range zones {
@@ -141,7 +184,8 @@ func printLab(out io.Writer, l *lab.Lab) {
   ip netns exec %s ss -tlnp   # the listeners in a zone
   kill -9 any of the processes, and see the others take over
 
+%s
 Ctrl-C ends everything.
 
-`, server, lab.Domain, l.Edge(zones[0].Name).Admin, caFile, tokenFile, l.Namespace(zones[0].Name))
+`, server, lab.Domain, l.Edge(zones[0].Name).Admin, caFile, tokenFile, l.Namespace(zones[0].Name), documents)
 }

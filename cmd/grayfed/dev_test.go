@@ -79,7 +79,7 @@ func TestDevServesTheTour(t *testing.T) {
 // TestSIGHUP: a running edge takes what can change, says what needs a restart, and keeps
 // what it has when the file is broken.
 func TestSIGHUP(t *testing.T) {
-	d := startDev(t)
+	d := startDev(t, "--documents", "folder")
 	file := filepath.Join(d.dir, "az1", "edge.yaml")
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -253,7 +253,7 @@ func TestDevIsSteered(t *testing.T) {
 	has(to(0, "get", "releases"), "v2-beta permissive user-service version=v2-beta")
 	has(to(0, "get", "routes"), "api-v1-users /api/v1/users/** GET,POST user-service")
 	has(to(0, "get", "config", "listen"), "listen.address "+strings.TrimPrefix(d.data[0], "http://")+" edge.yaml:9", "listen.timeouts.idle 1m15s default")
-	has(to(0, "get", "config", "Route/api-v1-users"), "upstream user-service documents.yaml:")
+	has(to(0, "get", "config", "Route/api-v1-users"), "upstream user-service api-v1-users:")
 	refused(t, grayfed(t, "get", "config", "lisen", "--edge", d.admin[0]), 1, `no setting and no document "lisen"`)
 	explain := []string{"explain", "/api/v1/users/42", "--release-tag", "v2-beta"}
 	has(to(0, explain...), "goes to az1-v2-beta in az1", "rung canary-local", "reason in-release")

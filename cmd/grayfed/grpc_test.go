@@ -37,7 +37,7 @@ func TestGRPCExample(t *testing.T) {
 	if len(blocks) != 7 {
 		t.Fatalf("%s shows %d blocks, want register, route and call", guide, len(blocks)/2)
 	}
-	d := startDev(t)
+	d := startDev(t, "--documents", "folder")
 	port := freePorts(t, 1)[0]
 	ports := strings.NewReplacer("50051", port, "127.0.0.1:8081", strings.TrimPrefix(d.data[0], "http://"))
 	block := func(n int, kind string) string {

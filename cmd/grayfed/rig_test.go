@@ -68,9 +68,9 @@ func devArgs(dir string, ports []string) []string {
 }
 
 // startDev returns when it is ready.
-func startDev(t *testing.T) *dev {
+func startDev(t *testing.T, extra ...string) *dev {
 	t.Helper()
-	d := beginDev(t)
+	d := beginDev(t, extra...)
 	select {
 	case <-d.ready:
 	case <-d.exited:
