@@ -305,10 +305,12 @@ func TestParseTokens(t *testing.T) {
 		strings.Repeat("read "+readToken+"\n", 2): "line 2: the token of line 1 again",
 		"register " + readToken:                   "line 1",
 		"register users":                          "line 1",
-		"register , " + readToken:                 "line 1: the name of service 1",
-		"register users, " + readToken:            "line 1: the name of service 2",
+		"register , " + readToken:                 "line 1: name 1 in the list",
+		"register users, " + readToken:            "line 1: name 2 in the list",
 		"register users, orders " + readToken:     "line 1",
-		"write users " + readToken:                "line 1",
+		"write shop, " + readToken:                "line 1: name 2 in the list",
+		"read shop " + readToken:                  "line 1",
+		"diff " + readToken:                       "line 1",
 	} {
 		_, err := parseTokens([]byte(text))
 		if err == nil || !strings.Contains(err.Error(), says) {

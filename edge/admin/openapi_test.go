@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -66,6 +68,11 @@ func goTypes() map[string]any {
 		"Failover": api.Failover{}, "FailoverDecision": api.FailoverDecision{}, "FailoverConsul": api.FailoverConsul{},
 		"FailoverDNS": api.FailoverDNS{}, "FailoverEntry": api.FailoverEntry{},
 		"Events": api.Events{}, "Event": api.Event{}, "Observation": api.Observation{}, "NearMiss": api.NearMiss{}, "Problem": api.Problem{}, "FieldError": federation.FieldError{},
+		"Proposal": api.Proposal{}, "File": api.File{}, "Outcome": api.Outcome{}, "Plan": api.Plan{}, "Difference": api.Difference{}, "KeyChange": api.KeyChange{},
+		"Reroute": api.Reroute{}, "Destination": api.Destination{}, "FileProblem": api.FileProblem{},
+		"Generation": federation.Generation{}, "Progress": api.Progress{}, "EdgeProgress": api.EdgeProgress{}, "History": api.History{},
+		"Workspaces": api.Workspaces{}, "Workspace": api.Workspace{}, "DocumentTexts": api.DocumentTexts{}, "DocumentText": api.DocumentText{},
+		"Secrets": api.Secrets{}, "Secret": api.Secret{}, "SecretValue": api.SecretValue{},
 	}
 }
 
@@ -185,6 +192,24 @@ func TestOpenAPISchemas(t *testing.T) {
 				t.Errorf("%s: example: %v", name, err)
 			}
 			d.conforms(t, name+" example", &schema{Ref: "#/components/schemas/" + name}, example)
+		}
+	}
+}
+
+// TestOpenAPIEnums compares the problem types and event types with the constants of package api.
+func TestOpenAPIEnums(t *testing.T) {
+	d := readOpenAPI(t)
+	for _, name := range []string{"Problem", "Event"} {
+		source, err := os.ReadFile("../api/" + strings.ToLower(name) + ".go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var want []string
+		for _, match := range regexp.MustCompile(name+`Type = "(.+?)"`).FindAllStringSubmatch(string(source), -1) {
+			want = append(want, match[1])
+		}
+		if got := d.Components.Schemas[name].Properties["type"].Enum; !slices.Equal(got, want) {
+			t.Errorf("%s.type: described %q, want %q", name, got, want)
 		}
 	}
 }

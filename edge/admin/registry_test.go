@@ -132,21 +132,6 @@ func TestRegistryEventsAreDescribed(t *testing.T) {
 			t.Errorf("%s is not described", kind)
 		}
 	}
-	for _, kind := range []api.EventType{
-		api.EventInstanceRegistered, api.EventInstanceUpdated, api.EventInstanceDraining, api.EventInstanceFailed, api.EventInstanceAdopted,
-		api.EventInstanceOrphaned, api.EventInstanceStale, api.EventInstanceResumed, api.EventInstanceDeregistered, api.EventInstanceExpired, api.EventInstanceOrphanExpired,
-		api.EventInstanceSuperseded, api.EventInstanceReplayRejected, api.EventInstanceReplayExpired,
-		api.EventInstanceEjected, api.EventInstanceReadmitted, api.EventZoneDemoted, api.EventZoneRestored, api.EventFailover,
-		api.EventEdge, api.EventDocumentsApplied, api.EventDocumentsRejected, api.EventSettingsRejected, api.EventSettingsApplied, api.EventMissed,
-	} {
-		if !described[string(kind)] {
-			t.Errorf("%s is not described", kind)
-		}
-		delete(described, string(kind))
-	}
-	if len(described) > 0 {
-		t.Errorf("described, but no type: %v", described)
-	}
 }
 
 // TestOneServiceCannotFillEtcd: its token changes the same instance again and again, with tags of
