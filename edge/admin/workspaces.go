@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/api"
@@ -112,15 +113,24 @@ func (s *Server) decodeBody(r *request, limit int64, into any) error {
 	if err != nil || data == nil {
 		return err
 	}
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
+	if err := json.Unmarshal(data, new(json.RawMessage)); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			return badBody(position(data, syntax.Offset) + ": " + syntax.Error())
 		}
-		return badBody(fmt.Sprintf("%.200s", err))
-	} else if decoder.More() {
-		return badBody("found more after the object, allowed one JSON object")
+		return badBody(err.Error())
+	}
+	// The message does not quote the body, which may be a secret.
+	if bytes.TrimSpace(data)[0] != '{' {
+		return badBody("found another JSON value, allowed a JSON object")
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	err = decoder.Decode(into)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		kind, _, _ := strings.Cut(wrong.Value, " ")
+		return badBody(fmt.Sprintf("%s: found a JSON %s, allowed the type that /openapi.json describes", position(data, wrong.Offset), kind))
+	} else if err != nil {
+		return badBody(fmt.Sprintf("%.200s", strings.TrimPrefix(err.Error(), "json: ")))
 	}
 	return nil
 }
@@ -135,12 +145,12 @@ func (r *request) patience() (time.Duration, error) {
 	return patience, nil
 }
 
-func parseGeneration(text string) (int64, error) {
-	number, err := strconv.ParseUint(text, 10, 63)
-	if err != nil {
-		return 0, plainProblem(http.StatusBadRequest, "generation: found "+federation.Quote(text)+", allowed a whole number")
+func parseGeneration(text string, least int64) (int64, error) {
+	number, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || number < least {
+		return 0, plainProblem(http.StatusBadRequest, fmt.Sprintf("generation: found %s, allowed a whole number, at least %d", federation.Quote(text), least))
 	}
-	return int64(number), nil
+	return number, nil
 }
 
 func getHistory(_ *Server, m *workspace.Manager, r *request) (any, error) {
@@ -156,7 +166,7 @@ func getHistory(_ *Server, m *workspace.Manager, r *request) (any, error) {
 }
 
 func getProgress(_ *Server, m *workspace.Manager, r *request) (any, error) {
-	number, wrongNumber := parseGeneration(r.vars["generation"])
+	number, wrongNumber := parseGeneration(r.vars["generation"], 1)
 	patience, wrongWait := r.patience()
 	if err := cmp.Or(wrongNumber, wrongWait); err != nil {
 		return nil, err
@@ -170,7 +180,7 @@ func getProgress(_ *Server, m *workspace.Manager, r *request) (any, error) {
 
 func (s *Server) getDocuments(r *request) (any, error) {
 	name := r.URL.Query().Get("workspace")
-	number, err := parseGeneration(cmp.Or(r.URL.Query().Get("generation"), "0"))
+	number, err := parseGeneration(cmp.Or(r.URL.Query().Get("generation"), "0"), 0)
 	var documents []config.Document
 	switch m := s.workspaces(); {
 	case err != nil:
