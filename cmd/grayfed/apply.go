@@ -1,44 +1,19 @@
 package main
 
 import (
-	"bufio"
-	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"github.com/grayfed/grayfed/edge/api"
-	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/federation"
-	"github.com/grayfed/grayfed/federation/wait"
 )
 
 const changeExitCodes = `Exit codes: 0 success, 1 invalid documents or another failure, 2 invalid flags, 4 there are
 differences (only with --exit-code), 5 somebody else has changed the workspace or is changing it,
 6 the change was reverted, 7 an edge or etcd is unavailable.`
-
-// changeTimeout limits a call that plans or writes. Decoding 100,000 new routes takes about 30 s.
-const changeTimeout = 2 * time.Minute
-
-// change is a command that proposes a change of a workspace.
-type change struct {
-	workspaceConnection
-	api.Proposal
-	action api.Action
-	as     format
-
-	paths                 []string
-	requestsFile          string
-	commitTime            string
-	dryRun, yes, exitCode bool
-	warnings              []config.Problem // about the files
-}
 
 func newApplyCommand() *cobra.Command {
 	c := &change{action: api.ActionApply}
@@ -66,7 +41,9 @@ In a Git checkout without local changes to the files, the history records the la
 	command.Flags().BoolVar(&c.KeepOnTimeout, "keep-on-timeout", false, "keep the change even if some edges do not confirm it in time")
 	command.Flags().StringVar(&c.Commit, "commit", "", "Git commit of the files (default: the last one of their checkout)")
 	command.Flags().StringVar(&c.commitTime, "commit-time", "", "time of that commit, in RFC 3339")
-	return c.attachTo(command, "commit", "commit-time")
+	complete(command, "commit", cobra.NoFileCompletions)
+	complete(command, "commit-time", cobra.NoFileCompletions)
+	return c.attachTo(command)
 }
 
 func newDiffCommand() *cobra.Command {
@@ -184,12 +161,8 @@ func (c *change) registerRollout(command *cobra.Command) {
 	}
 }
 
-// attachTo adds the flags that all changes have, and makes the command run c. The flags in
-// withoutFiles take no file names.
-func (c *change) attachTo(command *cobra.Command, withoutFiles ...string) *cobra.Command {
-	for _, flag := range withoutFiles {
-		complete(command, flag, cobra.NoFileCompletions)
-	}
+// attachTo adds the flags that all changes have, and makes the command run c.
+func (c *change) attachTo(command *cobra.Command) *cobra.Command {
 	c.as.registerWithSARIF(command)
 	c.registerWorkspace(command)
 	c.timeout = changeTimeout
@@ -203,141 +176,4 @@ func (c *change) attachTo(command *cobra.Command, withoutFiles ...string) *cobra
 		return c.finish(command, outcome, err)
 	})
 	return command
-}
-
-// run proposes the change and waits for it. It returns what is known even with an error.
-func (c *change) run(command *cobra.Command, client *api.Client) (*api.Outcome, error) {
-	ctx := command.Context()
-	if err := c.prepare(ctx); err != nil {
-		return nil, err
-	}
-	asks := !c.dryRun && !c.yes && isTerminal(command.InOrStdin())
-	if c.dryRun || asks {
-		outcome, err := client.Propose(ctx, c.workspace(), api.ActionDiff, c.Proposal)
-		if err != nil {
-			return nil, err
-		}
-		c.say(command, "%s", planText(&outcome.Plan, c.warnings))
-		if c.dryRun || len(outcome.Plan.Differences) == 0 && !c.Rollback {
-			return outcome, nil
-		}
-		if !confirm(command) {
-			return outcome, errors.New("cancelled, nothing was changed")
-		}
-		c.IfGeneration = &outcome.Plan.Generation
-	}
-	began := time.Now()
-	outcome, err := client.Propose(ctx, c.workspace(), c.action, c.Proposal)
-	if _, lost := errors.AsType[*api.UnreachableError](err); lost && !errors.Is(err, unix.ECONNREFUSED) || ctx.Err() != nil && err != nil {
-		err = fmt.Errorf("%w; grayfed history shows whether the change was written", err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if !asks {
-		c.say(command, "%s", planText(&outcome.Plan, c.warnings))
-	}
-	if outcome.Progress == nil {
-		return outcome, nil
-	}
-	return outcome, c.follow(command, client, outcome, began)
-}
-
-// prepare reads the files and fills in who makes the change.
-func (c *change) prepare(ctx context.Context) (err error) {
-	if c.commitTime != "" {
-		if c.CommitTime, err = time.Parse(time.RFC3339, c.commitTime); err != nil {
-			return usageError(fmt.Errorf("--commit-time: found %q, allowed a time such as 2026-03-02T09:14:00Z", c.commitTime))
-		}
-	}
-	if c.requestsFile != "" {
-		if c.Requests, err = readRequests(c.requestsFile); err != nil {
-			return err
-		}
-	}
-	var files []config.File
-	if files, c.warnings, err = config.ReadFiles(withStdin(c.paths)); err != nil {
-		return err
-	}
-	for _, file := range files {
-		c.Files = append(c.Files, api.File{Name: file.Name, Content: string(file.Data)})
-	}
-	if !c.dryRun {
-		c.Origin = completeOrigin(ctx, c.Origin, c.paths)
-	}
-	return nil
-}
-
-// follow waits until a generation is done, and keeps outcome.Progress up to date. If the edge
-// stops answering, it asks the others in GRAYFED_EDGE.
-func (c *change) follow(command *cobra.Command, client *api.Client, outcome *api.Outcome, began time.Time) error {
-	ctx, p := command.Context(), outcome.Progress
-	cancelled := p.State == federation.GenerationReverted // by this rollback
-	clients, answered, told := c.withOthers(client), time.Now(), ""
-	var toldAt time.Time
-	if p.State == federation.GenerationTrial {
-		c.say(command, "\ngeneration %d runs in zone %s for %s; grayfed rollback ends the trial\n", p.Number, p.Zone, time.Duration(p.For))
-	}
-	for n := 0; !p.Done; {
-		next, err := clients[n%len(clients)].Progress(ctx, p.Workspace, p.Number, time.Second)
-		switch {
-		case ctx.Err() != nil:
-			return fmt.Errorf("stopped waiting; the edges still apply or revert generation %d, and grayfed rollback takes it back", p.Number)
-		case err != nil && (exitCodeOf(err) != exitUnavailable || time.Since(answered) > callTimeout):
-			return fmt.Errorf("generation %d is written, and grayfed history shows how it ends: %w", p.Number, err)
-		case err != nil:
-			n++
-			wait.Sleep(ctx, 100*time.Millisecond)
-			continue
-		case next.ID != p.ID:
-			return exitError{exitConflict, fmt.Errorf("etcd has lost generation %d, and has another with that number", p.Number)}
-		}
-		p, outcome.Progress, answered = next, next, time.Now()
-		if line := progressText(p); !p.Done && line != told && time.Since(toldAt) >= 10*time.Second {
-			c.say(command, "%s\n", line)
-			told, toldAt = line, time.Now()
-		}
-	}
-	if p.State != federation.GenerationApplied && !cancelled {
-		return exitError{exitReverted, fmt.Errorf("generation %d was reverted: %s\n%s", p.Number, p.Reason, strings.TrimSpace(resultText(p, time.Since(began))))}
-	}
-	c.say(command, "\n%s", resultText(p, time.Since(began)))
-	if p.Silent != nil && !c.KeepOnTimeout {
-		return exitError{exitUnavailable, fmt.Errorf("edge %s did not confirm generation %d within %s", strings.Join(p.Silent, ", "), p.Number, time.Duration(p.Timeout))}
-	}
-	return nil
-}
-
-// say prints text for people. With another output format it goes to standard error, and only if
-// somebody is to be asked.
-func (c *change) say(command *cobra.Command, format string, args ...any) {
-	if c.as.String() == string(asTable) {
-		_, _ = fmt.Fprintf(command.OutOrStdout(), format, args...)
-	} else if !c.dryRun && !c.yes && isTerminal(command.InOrStdin()) {
-		_, _ = fmt.Fprintf(command.ErrOrStderr(), format, args...)
-	}
-}
-
-func isTerminal(in any) bool {
-	file, ok := in.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS)
-	return err == nil
-}
-
-func confirm(command *cobra.Command) bool {
-	_, _ = fmt.Fprint(command.ErrOrStderr(), "\nMake this change? [y/N] ")
-	answer := make(chan string, 1)
-	go func() { // it ends with the process if Ctrl-C comes first
-		line, _ := bufio.NewReader(command.InOrStdin()).ReadString('\n')
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case text := <-answer:
-		return text == "y" || text == "yes"
-	case <-command.Context().Done():
-		return false
-	}
 }

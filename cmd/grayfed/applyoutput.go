@@ -49,16 +49,36 @@ func exitCodeOf(err error) int {
 	return exitFailure
 }
 
+// plainError returns an edge's rejection of a change without the URL and the HTTP status. It keeps
+// them where they help to find a wrong address or token.
+func plainError(err error) error {
+	problem, ok := errors.AsType[*api.Problem](err)
+	switch {
+	case !ok || problem.Type == api.ProblemBlank || problem.Type == api.ProblemToken:
+		return err
+	case problem.Problems != nil:
+		return config.Problems(configProblems(problem.Problems))
+	case problem.Errors != nil:
+		return fmt.Errorf("nothing was changed: %w", problem.Errors)
+	case problem.Type == api.ProblemFields: // without a field, the title says what is wrong
+		return fmt.Errorf("%s: %s", strings.ToLower(problem.Title), problem.Detail)
+	case problem.Type == api.ProblemChanged && problem.Generation != nil && !problem.Generation.InProgress():
+		return fmt.Errorf("%s; run the command again to see what it would change now", problem.Detail)
+	case problem.Type == api.ProblemRole:
+		return fmt.Errorf("forbidden (403), and nothing was changed: %s", problem.Detail)
+	}
+	return errors.New(cmp.Or(problem.Detail, problem.Title))
+}
+
 // finish prints the result in the format for programs, if there is one, and returns the error with
 // its exit code. outcome may be nil.
 func (c *change) finish(command *cobra.Command, outcome *api.Outcome, err error) error {
 	report := changeReport{ExitCode: exitCodeOf(err), Problems: []config.Problem{}}
 	if problem, ok := errors.AsType[*api.Problem](err); ok {
-		if report.Conflict = problem.Generation; problem.Problems != nil {
-			err = config.Problems(configProblems(problem.Problems))
-		} else if outcome == nil && problem.Status != http.StatusUnauthorized && problem.Type != api.ProblemBlank {
-			err = problem // without the URL
-		}
+		report.Conflict = problem.Generation
+	}
+	if outcome == nil { // later errors say what has become of the change
+		err = plainError(err)
 	}
 	if err = c.advise(err); err != nil {
 		report.Error = config.Summary(err)
@@ -175,10 +195,11 @@ func keyLines(d *api.Difference) []string {
 		return firstLine(valueText(api.Setting{Value: v}), 1000)
 	}
 	return collect(d.Keys, func(k api.KeyChange) string {
-		if d.Type == api.Changed {
+		switch d.Type {
+		case api.Changed:
 			return k.Key + ": " + value(k.From) + " -> " + value(k.To)
-		} else if d.Type == api.Removed {
-			k.To = k.From
+		case api.Removed:
+			return k.Key + ": " + value(k.From)
 		}
 		return k.Key + ": " + value(k.To)
 	})

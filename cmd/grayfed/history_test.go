@@ -51,7 +51,7 @@ func TestHistory(t *testing.T) {
 		}
 		golden(t, "history."+c.as, got.stdout)
 	}
-	for _, args := range []string{"", "users", "instances /u1", "instances users/u1/x", "instances users u1"} {
+	for _, args := range []string{"users", "instances /u1", "instances users/u1/x", "instances users u1"} {
 		if got := grayfed(t, strings.Fields("history "+args)...); got.code != 2 {
 			t.Errorf("%s: %+v", args, got)
 		}

@@ -31,8 +31,9 @@ func (f *format) Set(text string) error {
 	case asTable, asJSON, asYAML:
 		*f = format(text)
 		return nil
+	default:
+		return errors.New("allowed table, json or yaml")
 	}
-	return errors.New("allowed table, json or yaml")
 }
 
 // Type returns the placeholder for the value in help texts.

@@ -43,6 +43,7 @@ func TestReadmeSettings(t *testing.T) {
 			}
 		case strings.Contains(block, "\nrequest:") && strings.Contains(block, "\nedges:"):
 			readTarget(t, block)
+		case strings.HasPrefix(block, "grayfed:\n"): // settings of the policies, which only conftest reads
 		default:
 			report, err := config.Validate([]string{file})
 			if err != nil {

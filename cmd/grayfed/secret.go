@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,9 +40,9 @@ func secretCommand[T any](command *cobra.Command, change func(ctx context.Contex
 	return query(command, &in.connection, func(client *api.Client, ctx context.Context) (T, error) {
 		result, err := change(ctx, client, in.workspace())
 		if code := exitCodeOf(err); code > exitUsage {
-			err = exitError{code, in.advise(err)}
+			return result, exitError{code, in.advise(plainError(err))}
 		}
-		return result, err
+		return result, plainError(err)
 	}, text)
 }
 
@@ -70,8 +71,14 @@ If one cannot decrypt it, the previous value comes back.`,
 		}
 		return client.SetSecret(ctx, workspace, command.Flags().Arg(0), value)
 	}, func(s *api.Secret) string {
-		return fmt.Sprintf("secret %s of workspace %s is set on all living edges, for %s\n", s.Name, s.Workspace, count(len(s.UsedBy), "document"))
+		return fmt.Sprintf("secret %s of workspace %s is set on all living edges, and used by %s\n", s.Name, s.Workspace, cmp.Or(usersOf(s), "no document yet"))
 	})
+}
+
+// usersOf returns the first documents that name a secret, or "".
+func usersOf(s *api.Secret) string {
+	shown := min(len(s.UsedBy), 3)
+	return andMore(strings.Join(s.UsedBy[:shown], ", "), len(s.UsedBy)-shown)
 }
 
 func readSecretValue(files []string) (value string, err error) {
@@ -129,8 +136,7 @@ func newGetSecretsCommand() *cobra.Command {
 		return client.Secrets(ctx, in.workspace())
 	}, func(list *api.Secrets) string {
 		rows := collect(list.Secrets, func(s api.Secret) []string {
-			shown := min(len(s.UsedBy), 3)
-			return []string{s.Name, s.Time.UTC().Format(time.RFC3339), s.Client, s.Key, andMore(strings.Join(s.UsedBy[:shown], ", "), len(s.UsedBy)-shown)}
+			return []string{s.Name, s.Time.UTC().Format(time.RFC3339), s.Client, s.Key, usersOf(&s)}
 		})
 		return formatTable([]string{"SECRET", "TIME", "CLIENT", "KEY", "USED BY"}, rows, "workspace "+in.workspace()+" has no secret in etcd")
 	})

@@ -40,6 +40,7 @@ func TestCalledTheWrongWay(t *testing.T) {
 		{[]string{"schema", "edges"}, []string{"grayfed schema edge"}},
 		{[]string{"dev", "now"}, []string{"takes flags only"}},
 		{[]string{"dev", "--for", "-5s"}, []string{"--for", "-5s"}},
+		{[]string{"dev", "--documents", "git"}, []string{"--documents", "etcd or folder"}},
 		{[]string{"dev", "--reach", "gateway"}, []string{"--reach", "--namespaces"}},
 		{[]string{"dev", "--reach", "direct", "--namespaces=false"}, []string{"--reach", "--namespaces"}},
 		{[]string{"dev", "--namespaces", "--data-ports", "1,2,3"}, []string{"--data-ports", "--namespaces"}},
@@ -103,7 +104,7 @@ func TestHelp(t *testing.T) {
 	if got.code != 0 {
 		t.Errorf("%+v", got)
 	}
-	for _, name := range []string{"dev", "edge", "register", "get", "explain", "drain", "validate", "schema", "version", "completion"} {
+	for _, name := range []string{"dev", "edge", "register", "get", "explain", "drain", "apply", "diff", "rollback", "history", "secret", "validate", "schema", "version", "completion"} {
 		if !strings.Contains(got.stdout, "\n  "+name+" ") {
 			t.Errorf("%s is not in\n%s", name, got.stdout)
 		}
@@ -129,7 +130,7 @@ func TestCompletion(t *testing.T) {
 		args []string
 		want string // what is offered, and the directive
 	}{
-		{[]string{"get", ""}, "config events failover federation instances releases routes services :4"},
+		{[]string{"get", ""}, "config documents events failover federation instances releases routes secrets services workspaces :4"},
 		{[]string{"get", "services", "-o", ""}, "table json yaml :4"},
 		{[]string{"get", "instances", "--edge", edge.URL, ""}, "idle-service user-service :4"},
 		{[]string{"get", "instances", "user-service", "--edge", edge.URL, ""}, ":4"},
@@ -139,6 +140,8 @@ func TestCompletion(t *testing.T) {
 		{[]string{"explain", "--edge", edge.URL, "--release-tag", ""}, "v2-beta v3 :4"},
 		{[]string{"drain", "--edge", "http://127.0.0.1:1", ""}, ":4"},
 		{[]string{"edge", "-c", ""}, "yaml yml :8"},
+		{[]string{"apply", "-o", ""}, "table json yaml sarif :4"},
+		{[]string{"dev", "--documents", ""}, "etcd folder :4"},
 		{[]string{"schema", ""}, "edge documents :4"},
 	} {
 		// Of an edge that does not answer within a second, nothing is offered.

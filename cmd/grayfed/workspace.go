@@ -115,7 +115,9 @@ written, so that grayfed apply takes them again.`,
 		if list.Documents, err = selectDocuments(list.Documents, names); err != nil {
 			return err
 		}
-		if as == asYAML {
+		if as == asYAML && len(list.Documents) == 0 { // an empty file would pass for a backup
+			return errors.New("there is no document to print; grayfed get workspaces lists the workspaces")
+		} else if as == asYAML {
 			texts := collect(list.Documents, func(d api.DocumentText) string { return d.Text })
 			_, err := io.WriteString(command.OutOrStdout(), strings.Join(texts, "---\n"))
 			return err
