@@ -183,14 +183,13 @@ type reader func(hashes []string) (map[string]string, error)
 
 // load returns the bundle with a hash. It reads only the chunks that known lacks.
 func load(of owner, hash string, known *Bundle, readManifests, readChunks reader) (*Bundle, error) {
-	if hash == known.Hash {
+	switch hash {
+	case known.Hash:
 		return known, nil
-	} else if hash == "" {
+	case "":
 		return new(Bundle), nil
 	}
-	unusable := func(err error) (*Bundle, error) {
-		return nil, fmt.Errorf("bundle %s %w: %w", Short(hash), ErrUnusable, err)
-	}
+	unusable := func(err error) error { return fmt.Errorf("bundle %s %w: %w", Short(hash), ErrUnusable, err) }
 	found, err := readManifests([]string{hash})
 	if err != nil {
 		return nil, err
@@ -198,7 +197,7 @@ func load(of owner, hash string, known *Bundle, readManifests, readChunks reader
 	b := &Bundle{Hash: hash, manifest: found[hash]}
 	m, err := parseManifest(of, hash, b.manifest)
 	if err != nil {
-		return unusable(err)
+		return nil, unusable(err)
 	}
 	chunks := make(map[string]*chunk, len(m.Chunks))
 	for _, c := range known.chunks {
@@ -211,11 +210,11 @@ func load(of owner, hash string, known *Bundle, readManifests, readChunks reader
 		}
 		for _, h := range batch {
 			if size += len(found[h]); found[h] == "" {
-				return unusable(fmt.Errorf("its chunk %s does not exist", Short(h)))
+				return nil, unusable(fmt.Errorf("its chunk %s does not exist", Short(h)))
 			} else if size > MaxSize {
-				return unusable(fmt.Errorf("it has more than %d MiB", MaxSize>>20))
+				return nil, unusable(fmt.Errorf("it has more than %d MiB", MaxSize>>20))
 			} else if chunks[h], err = parseChunk(h, found[h]); err != nil {
-				return unusable(err)
+				return nil, unusable(err)
 			}
 		}
 	}
@@ -223,7 +222,7 @@ func load(of owner, hash string, known *Bundle, readManifests, readChunks reader
 	for _, h := range m.Chunks {
 		for _, d := range chunks[h].documents {
 			if d.Name <= last {
-				return unusable(errors.New("its documents are not sorted by name"))
+				return nil, unusable(errors.New("its documents are not sorted by name"))
 			}
 			last = d.Name
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
 // Retention says what [Store.Collect] keeps.
@@ -82,10 +84,9 @@ func (s *Store) mark(ctx context.Context, workspace string, p *Pointer, keep Ret
 		return nil, err
 	}
 	hashes := []string{p.Bundle, p.PreviousBundle}
-	active, _ := p.ActiveIn("")
-	needed := []int64{p.Number, active}
+	needed := []int64{p.Number, p.Previous}
 	for i, g := range history {
-		if g.Number == active {
+		if g.Number == p.Previous && p.State != federation.GenerationApplied { // it is active, or may become so again
 			needed = append(needed, g.Previous)
 		}
 		if i < keep.Generations && !g.Time.Before(keep.Since) || slices.Contains(needed, g.Number) {

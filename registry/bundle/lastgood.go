@@ -57,7 +57,11 @@ func (s *Store) ReadLastGood(path string) (*LastGood, error) {
 	}
 	read := func([]string) (map[string]string, error) { return file.Content, nil }
 	for name, local := range file.Workspaces {
-		if local.Bundle, err = load(owner{s.federation, name}, file.Bundles[name], new(Bundle), read, read); err != nil {
+		hash, ok := file.Bundles[name]
+		if !ok { // an empty hash would stand for no documents
+			return nil, fmt.Errorf("%s: it has no bundle for workspace %s", path, federation.Quote(name))
+		}
+		if local.Bundle, err = load(owner{s.federation, name}, hash, new(Bundle), read, read); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		file.Workspaces[name] = local
