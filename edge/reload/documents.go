@@ -140,6 +140,11 @@ func (r *Reloader) Run(ctx context.Context) error {
 			if r.wanted != nil {
 				deliver(r.wanted, nil)
 			}
+			if active := r.Documents(); active.Problem != nil { // rejected files must not stop a renewal
+				if docs, err := active.WithSecrets(r.opts.Bootstrap.Secrets.ReadFile, active.Documents); err == nil {
+					_ = r.Activate(docs, active.Applied) // the next round tries again
+				}
+			}
 			r.applying.Unlock()
 		}
 	})
