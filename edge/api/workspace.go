@@ -28,8 +28,8 @@ type Proposal struct {
 	// Files hold the documents to add or replace. With Prune, all others are removed.
 	Files []File `json:"files,omitempty"`
 	Prune bool   `json:"prune,omitempty"`
-	// Rollback makes /diff show a rollback. To is the generation to go back to; 0 means the one
-	// before the active one.
+	// Rollback makes /diff show a rollback. To is the generation to go back to; 0 takes back
+	// the newest generation, and is refused if that is reverted already.
 	Rollback bool  `json:"rollback,omitempty"`
 	To       int64 `json:"to,omitempty"`
 	// Use is "edges" or "etcd", for /resolve: whose documents become the next generation.

@@ -99,18 +99,18 @@ func (p *planner) planApply() (err error) {
 
 func (p *planner) planRollback(ctx context.Context, pointer *bundle.Pointer) (err error) {
 	to, hash := pointer.Previous, pointer.PreviousBundle
-	if p.To != 0 || pointer.State == federation.GenerationReverted {
-		g, err := p.generation(ctx, p.workspace, cmp.Or(p.To, pointer.Previous, pointer.Number))
+	if p.To != 0 {
+		g, err := p.generation(ctx, p.workspace, p.To)
 		if err != nil {
 			return err
-		}
-		if to, hash = g.Previous, g.PreviousBundle; p.To != 0 {
-			to, hash = g.Number, g.Bundle
-		}
-		if p.To != 0 && g.State == federation.GenerationReverted {
+		} else if g.State == federation.GenerationReverted {
 			return problem(http.StatusUnprocessableEntity, api.ProblemFields, "Generation Was Reverted", fmt.Sprintf(
 				"generation %d was never active on all edges (%s); to try it again, apply the output of grayfed get documents --generation %[1]d -o yaml", g.Number, g.Reason))
 		}
+		to, hash = g.Number, g.Bundle
+	} else if pointer.State == federation.GenerationReverted {
+		// The caller may be a moment later than the edges, and must not undo the good change before.
+		return changedProblem(&pointer.Generation, "that change is taken back already; to go back further, name a generation from grayfed history")
 	}
 	if to == 0 && !p.cancels(pointer) {
 		return problem(http.StatusNotFound, api.ProblemNoGeneration, "No Earlier Generation", fmt.Sprintf("workspace %s has no generation before the active one", p.workspace))
@@ -145,7 +145,11 @@ func (p *planner) check(ctx context.Context, secrets *state) error {
 		return err
 	}
 	p.after = after
-	if _, err := after.WithSecrets(p.secretReader(secrets), p.running.documents); err != nil {
+	resolved, err := after.WithSecrets(p.secretReader(secrets), p.running.documents)
+	if err == nil && p.files != nil { // an expired certificate must not block a rollback or a resolve
+		err = p.checkValidity(resolved, p.running.documents)
+	}
+	if err != nil {
 		return err
 	}
 	for name, w := range p.base.Workspaces {

@@ -27,15 +27,14 @@ func (p *planner) planResolve(ctx context.Context, pointer *bundle.Pointer) (*st
 	unresolved := own.err != nil
 	for _, e := range edgeProgress(stored, p.opts.Edges()) {
 		unresolved = unresolved || e.Status == api.EdgeHeld || e.Status == api.EdgeRejected
-		if p.Use == useEdges && e.Status == api.EdgeHeld && (!own.held || stored.Reports[e.Edge].Highest > own.Pointer.Number) {
+		newer := e.Status == api.EdgeHeld && (!own.held || stored.Reports[e.Edge].Highest > own.Pointer.Number)
+		if p.Use == useEdges && e.Edge != p.self && (newer || own.Generation == 0 && e.Generation != 0 && e.Status != api.EdgeDown) {
 			return nil, heldProblem(p.workspace, fmt.Sprintf("edge %s has newer documents or secrets than this one: call it with --edge", e.Edge))
 		}
 	}
 	switch {
 	case !unresolved:
 		return nil, problem(http.StatusUnprocessableEntity, api.ProblemFields, "Nothing To Resolve", "all living edges follow workspace "+p.workspace)
-	case p.Use == useEdges && own.Generation == 0 && !own.held:
-		return nil, heldProblem(p.workspace, "this edge runs nothing of it: call another with --edge, or roll back to a generation from grayfed history")
 	case p.Use == useEdges:
 		p.next, p.newer = p.current, p.older
 		return p.running, nil
@@ -70,7 +69,7 @@ func (p *planner) prepareResolve(ctx context.Context, g *federation.Generation) 
 		}
 		next := mine
 		if p.Use == useEtcd {
-			if next, err = p.restamped(p.workspace, name, theirs, exists, mine.Time); err != nil {
+			if next, err = p.restamped(p.workspace, name, theirs, mine.Time); err != nil {
 				return err
 			}
 		}

@@ -81,7 +81,7 @@ func (m *Manager) activateSecrets(s *state) bool {
 		m.log.Error("new secrets cannot be activated, keeping the previous ones", "error", err)
 		s.documents = before
 	}
-	return err == nil
+	return s.documents == next
 }
 
 // refreshSecrets reads the key file and the files of secrets again. It reports whether the keys

@@ -64,7 +64,7 @@ func (m *Manager) SetSecret(ctx context.Context, workspace, name, value, client 
 	}
 	next := bundle.Secret{Time: m.timeAfter(stored[name].Time, s.workspace(workspace).Secrets[name].Time), Client: client}
 	keys.Seal(workspace, name, &next, value)
-	if err := m.replaceSecret(ctx, workspace, name, next, "set"); err != nil {
+	if err := m.replaceSecret(ctx, workspace, name, stored[name], next, "set"); err != nil {
 		return nil, err
 	}
 	return new(m.describeSecret(workspace, name, next)), nil
@@ -85,8 +85,15 @@ func (m *Manager) checkSecret(s *state, workspace, name, value string) error {
 	if stale := slices.DeleteFunc(with.StaleSecrets, func(p config.Problem) bool { return slices.Contains(s.documents.StaleSecrets, p) }); len(stale) > 0 {
 		return problemOf(stale)
 	}
-	for _, c := range with.Certificates {
-		if leaf, now := with.KeyPair(c).Leaf, m.opts.Now(); leaf != s.documents.KeyPair(c).Leaf && (now.Before(leaf.NotBefore) || now.After(leaf.NotAfter)) {
+	return m.checkValidity(with, s.documents)
+}
+
+// checkValidity returns an error if next has a certificate that is not valid now and not active.
+func (m *Manager) checkValidity(next, active *config.Documents) error {
+	for _, c := range next.Certificates {
+		leaf, now := next.KeyPair(c).Leaf, m.opts.Now()
+		isSame := func(other *config.Certificate) bool { return leaf.Equal(active.KeyPair(other).Leaf) }
+		if (now.Before(leaf.NotBefore) || now.After(leaf.NotAfter)) && !slices.ContainsFunc(active.Certificates, isSame) {
 			return secretProblem("nothing was changed: certificate %s would be valid only from %s to %s", c.Name, leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 		}
 	}
@@ -105,7 +112,7 @@ func (m *Manager) DeleteSecret(ctx context.Context, workspace, name, client stri
 	if users := s.documents.SecretUsers(workspace, name); users != nil {
 		return secretProblem("nothing was changed: secret %s is named by %v; apply documents without it first", name, users[:min(len(users), maxExamples)])
 	}
-	return m.replaceSecret(ctx, workspace, name, bundle.Secret{Time: m.timeAfter(stored[name].Time), Client: client, Deleted: true}, "delete")
+	return m.replaceSecret(ctx, workspace, name, stored[name], bundle.Secret{Time: m.timeAfter(stored[name].Time), Client: client, Deleted: true}, "delete")
 }
 
 // Reencrypt encrypts a workspace's secrets with the first key, and returns those that had another.
@@ -129,7 +136,7 @@ func (m *Manager) Reencrypt(ctx context.Context, workspace string) (*api.Secrets
 			return nil, secretProblem("secret %s %s", name, err)
 		}
 		keys.Seal(workspace, name, &next, value)
-		if err := m.replaceSecret(ctx, workspace, name, next, "reencrypt"); err != nil {
+		if err := m.replaceSecret(ctx, workspace, name, stored[name], next, "reencrypt"); err != nil {
 			return nil, err
 		}
 		done.Secrets = append(done.Secrets, m.describeSecret(workspace, name, next))
@@ -182,8 +189,8 @@ func (m *Manager) timeAfter(earlier ...time.Time) time.Time {
 }
 
 // restamped returns an earlier value of a secret as a new one, or a tombstone if there was none.
-func (m *Manager) restamped(workspace, name string, earlier bundle.Secret, exists bool, after time.Time) (bundle.Secret, error) {
-	next := bundle.Secret{Time: m.timeAfter(after), Client: earlier.Client, Deleted: !exists || earlier.Deleted}
+func (m *Manager) restamped(workspace, name string, earlier bundle.Secret, after time.Time) (bundle.Secret, error) {
+	next := bundle.Secret{Time: m.timeAfter(after), Client: earlier.Client, Deleted: earlier.Revision == 0 || earlier.Deleted}
 	if next.Deleted {
 		return next, nil
 	}
@@ -197,14 +204,12 @@ func (m *Manager) restamped(workspace, name string, earlier bundle.Secret, exist
 }
 
 // replaceSecret writes a secret and waits for the edges. If one rejects it, it writes the previous
-// value again.
-func (m *Manager) replaceSecret(ctx context.Context, workspace, name string, next bundle.Secret, action string) error {
+// value again. previous must be the value that next.Time was chosen after: if a later value were
+// replaced, the edges would conclude that etcd has gone backwards.
+func (m *Manager) replaceSecret(ctx context.Context, workspace, name string, previous, next bundle.Secret, action string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*secretTimeout)
 	defer cancel()
-	previous, existed := m.snapshot.Load().Workspace(workspace).Secrets[name]
-	if next.Revision == 0 {
-		next.Revision = previous.Revision
-	}
+	next.Revision = previous.Revision
 	revision, err := m.store.PutSecret(ctx, workspace, name, next)
 	if err != nil {
 		return problemOf(err)
@@ -217,7 +222,7 @@ func (m *Manager) replaceSecret(ctx context.Context, workspace, name string, nex
 	} else if rejection == "" {
 		return nil
 	}
-	back, err := m.restamped(workspace, name, previous, existed, next.Time)
+	back, err := m.restamped(workspace, name, previous, next.Time)
 	if back.Revision = revision; err == nil {
 		revision, err = m.store.PutSecret(ctx, workspace, name, back)
 	}
