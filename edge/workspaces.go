@@ -16,7 +16,8 @@ func (e *Edge) loadWorkspaces(context.Context) (err error) {
 	}
 	e.workspaces, err = workspace.New(workspace.Options{
 		Bootstrap: e.bootstrap, Store: e.bundles, Target: e.config, Edges: e.workspaceEdges,
-		Traffic: e.requestMetrics.Traffic, Analysis: workspace.ShareComparison{},
+		KnowsEdges: func() bool { return e.registry.Status().Synced },
+		Traffic:    e.requestMetrics.Traffic, Analysis: workspace.ShareComparison{},
 		Publish: e.publish, OnChange: func() { wait.Wake(e.announceNow) },
 		Now: e.now, Log: e.log, Changes: e.logs.Unlimited, Registerer: e.metrics,
 	})
@@ -34,8 +35,9 @@ func (e *Edge) workspaceEdges() []workspace.Edge {
 	for _, other := range e.members.All() {
 		hasLease := slices.ContainsFunc(leased, func(l federation.Edge) bool { return l.ID == other.ID })
 		down := other.Status == federation.EdgeLeft || other.Status == federation.EdgeDead && !hasLease
+		follows := other.DocumentsInEtcd || other.Documents.Revision != 0 // gossip may be ahead of its registration
 		if other.ID != e.self.ID {
-			edges = append(edges, workspace.Edge{ID: other.ID, Zone: other.Zone, Follows: other.DocumentsInEtcd, Down: down})
+			edges = append(edges, workspace.Edge{ID: other.ID, Zone: other.Zone, Follows: follows, Down: down})
 		}
 	}
 	return edges

@@ -29,6 +29,9 @@ const (
 	tolerance = 1.25
 	sigmas    = 4
 	minBad    = 5 // requests; with fewer, the normal approximation does not hold
+	// With fewer requests before the trial, the other zones are the reference if they have more.
+	// A small reference has a standard error that hides any harm.
+	minReference = 100
 	// minSlow keeps a change of a millisecond from counting as slow.
 	minSlow = 25 * time.Millisecond
 )
@@ -36,7 +39,8 @@ const (
 // Judge implements [Analysis].
 func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary string) {
 	reference := zone.Before
-	if reference.Requests == 0 {
+	useOthers := reference.Requests < min(minReference, others.During.Requests)
+	if useOthers {
 		reference = others.During
 	}
 	if zone.During.Requests == 0 || reference.Requests == 0 {
@@ -63,7 +67,7 @@ func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary 
 			return fmt.Sprintf("%.1f%%", 100*share(t))
 		}
 		expected := share(reference)
-		if zone.Before.Requests > 0 {
+		if !useOthers {
 			expected += max(0, share(others.During)-share(others.Before))
 		}
 		pooled := share(zone.During.Add(reference))

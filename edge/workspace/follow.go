@@ -135,11 +135,15 @@ func (m *Manager) reconcile(ctx context.Context, reread []string) error {
 	var candidates []candidate
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(view.Workspaces)), slices.Collect(maps.Keys(old.workspaces))) {
 		stored := view.Workspace(name)
-		if next.workspaces[name] != nil || old.workspaces[name] == nil && stored.Digest == (federation.Fingerprint{}) {
+		missing := !old.usable && isLostInEtcd(stored) // a new edge would answer its requests with 404
+		if next.workspaces[name] != nil || old.workspaces[name] == nil && stored.Digest == (federation.Fingerprint{}) && !missing {
 			continue
 		}
 		w := &status{Local: old.workspace(name).Local, seen: stored}
 		next.workspaces[name], next.revision = w, max(next.revision, stored.Revision)
+		if missing {
+			w.err = errors.New("etcd has lost it, and other edges still run it; " + resolveHint)
+		}
 		m.meter.observe(name, &stored.Pointer.Generation)
 		m.followSecrets(name, w, old.documents)
 		b, err := m.load(ctx, name, w, slices.Contains(reread, name))
@@ -154,12 +158,17 @@ func (m *Manager) reconcile(ctx context.Context, reread []string) error {
 		return cmp.Compare(view.Workspace(a.name).Pointer.Revision, view.Workspace(b.name).Pointer.Revision)
 	})
 	m.activating.Store(true)
-	if reread != nil && candidates == nil { // the target may run documents that no workspace has
+	if len(reread) > 0 { // the target may run other documents, and every candidate may be rejected
 		_ = m.activate(next, nil) // they were valid before
 	}
 	m.activateCandidates(next, candidates)
 	m.setState(old, next)
 	return nil
+}
+
+// isLostInEtcd reports whether a workspace has no pointer, although an edge holds on to it.
+func isLostInEtcd(w *bundle.Workspace) bool {
+	return w.Pointer.Revision == 0 && slices.ContainsFunc(slices.Collect(maps.Values(w.Reports)), func(r bundle.Report) bool { return r.Held && r.Generation != 0 })
 }
 
 // load returns the bundle that a workspace is to run next. It returns nil if that is the one that
@@ -171,7 +180,7 @@ func (m *Manager) load(ctx context.Context, name string, w *status, reread bool)
 	switch {
 	case p.Err != nil:
 		w.err = p.Err
-		return nil, nil
+		return nil, nil //nolint:nilerr // the result's error is only for an etcd that does not answer
 	case hash != w.Bundle.Hash && p.Precedes(&w.Pointer):
 		w.err, w.held = errBackwards(&p.Generation, w.Generation), true
 		return nil, nil

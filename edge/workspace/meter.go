@@ -28,6 +28,7 @@ type meter struct {
 
 type trial struct {
 	*federation.Generation
+	began          time.Time
 	earlier, start counts
 }
 
@@ -46,7 +47,7 @@ func (m *meter) observe(workspace string, g *federation.Generation) {
 	if g.State != federation.GenerationTrial {
 		delete(m.trials, workspace)
 	} else if t := m.trials[workspace]; t == nil || t.ID != g.ID {
-		m.trials[workspace] = &trial{g, m.older, m.read()}
+		m.trials[workspace] = &trial{g, time.Now(), m.older, m.read()}
 	}
 }
 
@@ -75,7 +76,7 @@ func (m *meter) measure(active *config.Documents) map[string]*bundle.Measurement
 				owned[r.ID] = true
 			}
 		}
-		all[t.ID] = &bundle.Measurement{Workspace: window(owned), Routes: window(affected)}
+		all[t.ID] = &bundle.Measurement{Workspace: window(owned), Routes: window(affected), Complete: time.Since(t.began) >= time.Duration(t.For)}
 	}
 	return all
 }

@@ -55,9 +55,9 @@ func edgesThatAre(status, zone string, edges []api.EdgeProgress) (ids []string) 
 	return ids
 }
 
-// decide returns the next state of a generation in progress, or nil if it stays. inState is how
-// long it has had its state, and reachable how much of that time etcd has answered without a break.
-func decide(w *bundle.Workspace, edges []Edge, inState, reachable time.Duration, analysis Analysis) *federation.Generation {
+// decide returns the next state of a generation in progress, or nil if it stays. reachable is how
+// long it has had its state while etcd has answered without a break.
+func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis Analysis) *federation.Generation {
 	g, progress := w.Pointer.Generation, edgeProgress(w, edges)
 	become := func(state federation.GenerationState, format string, args ...any) *federation.Generation {
 		g.State, g.Reason = state, shorten(fmt.Sprintf(format, args...))
@@ -84,24 +84,27 @@ func decide(w *bundle.Workspace, edges []Edge, inState, reachable time.Duration,
 		g.State, g.Silent = federation.GenerationApplied, silent
 		return &g
 	}
-	harmful, summary, requests := judge(w, edges, analysis)
+	harmful, summary, measured := judge(w, edges, analysis)
 	switch runs := len(edgesThatAre(api.EdgeCurrent, zone, progress)) > 0; {
 	case harmful:
 		return become(federation.GenerationReverted, "zone %s got worse: %s", zone, summary)
 	case !runs && (len(silent) == 0 || timedOut):
 		return become(federation.GenerationReverted, "no edge of zone %s is left to try it", zone)
-	case inState < time.Duration(g.For) || len(silent) > 0 && !timedOut:
+	case !measured.Complete && reachable >= time.Duration(g.For+g.Timeout):
+		return become(federation.GenerationReverted, "no edge of zone %s reported on all %s of the trial", zone, time.Duration(g.For))
+	case !measured.Complete || len(silent) > 0 && !timedOut:
 		return nil
-	case requests < uint64(g.MinRequests):
-		return become(federation.GenerationReverted, "zone %s got %d requests in %s, and %d are required", zone, requests, time.Duration(g.For), g.MinRequests)
+	case measured.Workspace.During.Requests < uint64(g.MinRequests):
+		return become(federation.GenerationReverted, "zone %s got %d requests in %s, and %d are required", zone, measured.Workspace.During.Requests, time.Duration(g.For), g.MinRequests)
 	}
 	return become(federation.GenerationPending, "zone %s ran it for %s: %s", zone, time.Duration(g.For), summary)
 }
 
 // judge adds up the reports of a trial. It has the analysis look at the affected routes, where a
-// small harm shows, and at all routes of the workspace.
-func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, summary string, requests uint64) {
-	var zone, others bundle.Measurement
+// small harm shows, and at all routes of the workspace. zone is the sum of the trial's zone, and is
+// complete if one of its reports is.
+func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, summary string, zone bundle.Measurement) {
+	var others bundle.Measurement
 	add := func(sum *bundle.Window, more bundle.Window) {
 		sum.Before, sum.During = sum.Before.Add(more.Before), sum.During.Add(more.During)
 	}
@@ -113,6 +116,7 @@ func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, 
 			}
 			add(&sum.Workspace, r.Trial.Workspace)
 			add(&sum.Routes, r.Trial.Routes)
+			sum.Complete = sum.Complete || r.Trial.Complete
 		}
 	}
 	if harmful, summary = analysis.Judge(zone.Routes, others.Routes); harmful {
@@ -120,7 +124,7 @@ func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, 
 	} else {
 		harmful, summary = analysis.Judge(zone.Workspace, others.Workspace)
 	}
-	return harmful, summary, zone.Workspace.During.Requests
+	return harmful, summary, zone
 }
 
 // drive moves the generations in progress to their next state. All edges decide alike, and the
@@ -131,11 +135,10 @@ func (m *Manager) drive(ctx context.Context) {
 		still := make(map[federation.Fingerprint]time.Time)
 		for name, w := range snap.Workspaces {
 			p := &w.Pointer
-			if !p.InProgress() || m.state.Load().workspace(name).held {
+			if !p.InProgress() || m.state.Load().workspace(name).held || !m.opts.KnowsEdges() {
 				continue
 			}
-			inState := time.Since(snap.since[name])
-			next := decide(w, m.opts.Edges(), inState, min(inState, time.Since(snap.recovered)), m.opts.Analysis)
+			next := decide(w, m.opts.Edges(), min(time.Since(snap.since[name]), time.Since(snap.recovered)), m.opts.Analysis)
 			if next == nil {
 				continue
 			}

@@ -41,6 +41,8 @@ type Options struct {
 	Target    Target
 	// Edges returns all edges of the federation, including this one.
 	Edges func() []Edge
+	// KnowsEdges reports whether Edges is complete. Until then, this edge ends no change.
+	KnowsEdges func() bool
 	// Traffic returns the requests of this edge so far, by route.
 	Traffic  func() map[string]federation.Traffic
 	Analysis Analysis
@@ -116,14 +118,15 @@ func New(opts Options) (*Manager, error) {
 		m.fromFolder = active
 	}
 	start, err := m.startState()
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	isFirst := errors.Is(err, fs.ErrNotExist) // otherwise fromFolder may be long out of date
+	if err != nil && !isFirst {
 		m.log.Warn("the last good documents cannot be used, waiting for etcd", "problem", config.Summary(err))
 	}
 	if err != nil {
-		start = &state{usable: m.fromFolder != nil}
+		start = &state{usable: m.fromFolder != nil && isFirst}
 		start.documents, _ = config.Merge(nil, nil) // an empty set is valid
 	}
-	if m.fromFolder != nil && start.isUnused() {
+	if m.fromFolder != nil && start.usable && start.isUnused() {
 		m.log.Warn("keeping the last good documents from files until the first grayfed apply", "config", m.fromFolder.Hash)
 	}
 	m.state.Store(start)
@@ -144,7 +147,7 @@ func (m *Manager) startState() (*state, error) {
 }
 
 // Ready returns a channel that is closed when the edge has documents to serve: those in etcd or,
-// if etcd does not answer within a second, its last good ones.
+// if etcd does not deliver them in time, its last good ones.
 func (m *Manager) Ready() <-chan struct{} { return m.ready }
 
 // NotReady returns why Ready is not closed yet, or nil.
@@ -160,13 +163,24 @@ func (m *Manager) NotReady() error {
 	return errors.New("no documents yet: etcd has not answered")
 }
 
+// A starting edge waits listPatience for etcd's first answer, and after an answer loadPatience
+// more for the bundles. Then it serves its last good documents.
+const (
+	listPatience = time.Second
+	loadPatience = 3 * time.Second
+)
+
 // Run follows etcd until ctx ends, and returns nil.
 func (m *Manager) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	for _, loop := range []func(context.Context){m.watch, m.follow, m.report, m.drive, m.save, m.collect} {
 		running.Go(func() { loop(ctx) })
 	}
-	if wait.Sleep(ctx, time.Second) && m.state.Load().usable {
+	if wait.Sleep(ctx, listPatience) && !m.snapshot.Load().listed.IsZero() {
+		wait.Sleep(ctx, loadPatience)
+	}
+	if s := m.state.Load(); s.usable && s.revision == 0 && ctx.Err() == nil {
+		m.log.Warn("etcd has not delivered the documents, starting with the last good ones", "applied", s.applied)
 		m.markReady()
 	}
 	running.Wait()
@@ -248,11 +262,12 @@ func (m *Manager) await(ctx context.Context, done func(*snapshot) bool) bool {
 
 // save writes the last good bundles after each change, at most once a second, and when ctx ends.
 func (m *Manager) save(ctx context.Context) {
-	saved, failing := m.state.Load(), false
+	var saved *state
+	var failing bool
 	for running := true; running; {
 		running = wait.For(ctx, m.wakeSave)
 		s := m.state.Load()
-		if s == saved || !s.usable {
+		if s == saved || !s.usable || s.revision == 0 {
 			continue
 		}
 		last := bundle.LastGood{Applied: s.applied, Workspaces: make(map[string]bundle.Local)}

@@ -64,6 +64,8 @@ type Report struct {
 type Measurement struct {
 	Workspace Window `json:"workspace"` // all its routes
 	Routes    Window `json:"routes"`    // those of federation.Generation.Routes
+	// Complete says that the edge has measured for the whole length of the trial.
+	Complete bool `json:"complete,omitempty"`
 }
 
 // Window is the traffic of some routes before and during a trial.
