@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -59,7 +60,7 @@ func startChild(t testing.TB, p *config.Bootstrap) *child {
   id: %q, zone: %q, region: %q, data_dir: %q, documents: %q,
   listen: { address: %q }, admin: { address: %q }, etcd: { endpoints: [%q] },
   gossip: { bind: %q, peers: [%s] }, log: { access: off }, shutdown: { delay: 0s, drain_timeout: 5s },
-`, p.ID, p.Zone, p.Region, p.DataDir, p.Documents, p.Listen.Address, p.Admin.Address, p.Etcd.Endpoints[0],
+`, p.ID, p.Zone, p.Region, p.DataDir, cmp.Or(p.Documents, "etcd"), p.Listen.Address, p.Admin.Address, p.Etcd.Endpoints[0],
 		p.Gossip.Bind, quoted(p.Gossip.Peers))
 	if f := p.Failover; f != nil {
 		text += fmt.Sprintf(

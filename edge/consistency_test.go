@@ -26,6 +26,7 @@ type siblings struct {
 	edges     []*running
 	proxies   map[*running]*watchProxy
 	instances int // registered so far
+	changes   int // of documents and secrets, so far
 }
 
 // startSiblings starts edges and waits until they know each other. tune may change their settings.
@@ -197,12 +198,75 @@ var corruptions = []struct {
 			f.add(f.other(victim))
 		}
 	}},
+	{"edge runs an altered document", consistency.Documents, func(f *siblings, victim *running) func() {
+		f.settleDocuments()
+		return func() { victim.runBehindTheBack(map[string]string{"a": idleRoute("a", -1)}) }
+	}},
+	{"edge lacks a document", consistency.Documents, func(f *siblings, victim *running) func() {
+		f.settleDocuments()
+		return func() { victim.runBehindTheBack(nil) }
+	}},
+	{"edge runs an extra document", consistency.Documents, func(f *siblings, victim *running) func() {
+		f.settleDocuments()
+		return func() {
+			victim.runBehindTheBack(map[string]string{"a": idleRoute("a", f.changes), "never-applied": idleRoute("extra", 0)})
+		}
+	}},
+	{"watch loses a pointer", consistency.Documents, func(f *siblings, victim *running) func() {
+		return func() {
+			f.proxies[victim].lose("/v1/workspaces/a")
+			f.changeDocuments(f.other(victim))
+		}
+	}},
+	{"watch loses a secret", consistency.Documents, func(f *siblings, victim *running) func() {
+		return func() {
+			f.changes++
+			f.proxies[victim].lose("/v1/secrets/a/token")
+			f.other(victim).setSecret("a", "token", fmt.Sprint(f.changes))
+		}
+	}},
+	{"watch of the documents stalls", consistency.Documents, func(f *siblings, victim *running) func() {
+		return func() {
+			f.proxies[victim].stall()
+			f.changeDocuments(f.other(victim))
+		}
+	}},
+}
+
+// idleRoute returns a route that gets no requests.
+func idleRoute(id string, version int) string {
+	return fmt.Sprintf("- { id: %s, path: /%[1]s/v%d, upstream: 'http://127.0.0.1:9' }\n", id, version)
+}
+
+// changeDocuments returns when all edges run a new generation of workspace a.
+func (f *siblings) changeDocuments(at *running) {
+	f.changes++
+	at.apply("a", idleRoute("a", f.changes))
+}
+
+func (f *siblings) settleDocuments() {
+	f.changeDocuments(f.edges[0])
+	f.awaitAgreement(consistency.Documents)
+}
+
+// runBehindTheBack activates documents, by workspace, without the knowledge of package workspace.
+func (r *running) runBehindTheBack(texts map[string]string) {
+	var all []config.Document
+	for workspace, text := range texts {
+		documents, err := config.Split(workspace, []config.File{{Name: "wrong.yaml", Data: []byte(text)}}, nil)
+		must(r.t, err)
+		all = append(all, documents...)
+	}
+	merged, err := config.Merge(all, nil)
+	must(r.t, err)
+	must(r.t, r.edge.config.Activate(merged, time.Now()))
 }
 
 // TestCorruptedViewsAreRepaired corrupts the views of three edges in turn, and logs how long the
 // repairs took. Only the corrupted edge may report a repair.
 func TestCorruptedViewsAreRepaired(t *testing.T) {
-	f := startSiblings(t, 3)
+	keys := keyFile(t, 1)
+	f := startSiblings(t, 3, func(_ int, p *config.Bootstrap) { p.Documents, p.DocumentsInEtcd, p.Secrets.KeyFile = "", true, keys })
 	var took []time.Duration
 	for n := range max(*corruptionCount, len(corruptions)) {
 		kind := corruptions[n%len(corruptions)]
@@ -226,6 +290,9 @@ func TestCorruptedViewsAreRepaired(t *testing.T) {
 
 		victim.awaitLog(fmt.Sprintf(`%s,"view":%q`, repairedWarning, kind.view))
 		f.awaitAgreement(kind.view)
+		if got, want := victim.documents().Hash, bystander.documents().Hash; got != want {
+			t.Errorf("%s: the edge runs the documents %s, want %s", kind.name, got, want)
+		}
 		if got, want := victim.edge.registry.Status().Instances, bystander.edge.registry.Status().Instances; got != want {
 			t.Errorf("%s: the registry has %d instances, want %d", kind.name, got, want)
 		}

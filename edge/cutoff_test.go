@@ -23,6 +23,7 @@ type cable struct {
 	mu    sync.Mutex
 	ends  []net.Conn // mu
 	isCut bool       // mu
+	to    string     // mu
 }
 
 func newCable(t *testing.T, to string) *cable {
@@ -31,13 +32,16 @@ func newCable(t *testing.T, to string) *cable {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cable{listener: listener}
+	c := &cable{listener: listener, to: to}
 	c.ending.Go(func() {
 		for {
 			near, err := listener.Accept()
 			if err != nil {
 				return
 			}
+			c.mu.Lock()
+			to := c.to
+			c.mu.Unlock()
 			if far, err := net.Dial("tcp", to); err != nil {
 				_ = near.Close()
 			} else {
@@ -76,6 +80,13 @@ func (c *cable) cut() {
 	for _, end := range c.ends {
 		_ = end.Close()
 	}
+}
+
+// connect leads new connections to an address, also after a cut.
+func (c *cable) connect(to string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.to, c.isCut = to, false
 }
 
 // An edge that alone has lost etcd still hears its instances and knows a
