@@ -64,7 +64,7 @@ func TestEdgesKeepTheirDocumentsWhenEtcdHasUnusableOnes(t *testing.T) {
 		f.awaitStatus("shop", api.EdgeCurrent, "")
 		f.expect("a", "good")
 	}
-	at.refuses("shop", api.ActionResolve, api.Proposal{Use: "edges"}, api.ProblemFields, "all living edges follow")
+	at.refuses("shop", api.ActionResolve, api.Proposal{Use: "edges"}, api.ProblemNothingToDo, "all living edges follow")
 	f.expectNoRepair()
 
 	number = at.apply("shop", f.route("a", "later")).Number

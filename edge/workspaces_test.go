@@ -224,8 +224,8 @@ func TestRollback(t *testing.T) {
 	}
 	at.ends("shop", trial, federation.GenerationReverted, "rolled back by bob")
 	// Somebody else wants to end the same trial, and is a moment late.
-	at.refuses("shop", api.ActionRollback, api.Proposal{IfGeneration: &trial}, api.ProblemChanged, "taken back already")
-	at.refuses("shop", api.ActionRollback, api.Proposal{To: trial}, api.ProblemFields, "never active on all edges")
+	at.refuses("shop", api.ActionRollback, api.Proposal{IfGeneration: &trial}, api.ProblemNothingToDo, "taken back already")
+	at.refuses("shop", api.ActionRollback, api.Proposal{To: trial}, api.ProblemNoGeneration, "never active on all edges")
 	f.await("a", "one")
 
 	p := proposal(f.route("b", "one"))

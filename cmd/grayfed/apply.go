@@ -70,8 +70,8 @@ func newRollbackCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use:   "rollback [GENERATION]",
 		Short: "Go back to earlier documents on all edges",
-		Long: `Makes the documents of an earlier generation the newest one. Without GENERATION, it takes the one
-before the active one, or ends a change that is still in progress. Secrets stay as they are.
+		Long: `Makes the documents of an earlier generation the newest one. Without GENERATION, it takes back
+the newest change, also one that is still in progress. Secrets stay as they are.
 A rollback is kept even if some edges do not confirm it in time.
 
 ` + changeExitCodes,

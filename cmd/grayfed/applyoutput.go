@@ -60,8 +60,6 @@ func plainError(err error) error {
 		return config.Problems(configProblems(problem.Problems))
 	case problem.Errors != nil:
 		return fmt.Errorf("nothing was changed: %w", problem.Errors)
-	case problem.Type == api.ProblemFields: // without a field, the title says what is wrong
-		return fmt.Errorf("%s: %s", strings.ToLower(problem.Title), problem.Detail)
 	case problem.Type == api.ProblemChanged && problem.Generation != nil && !problem.Generation.InProgress():
 		return fmt.Errorf("%s; run the command again to see what it would change now", problem.Detail)
 	case problem.Type == api.ProblemRole:

@@ -31,6 +31,7 @@ const (
 	ProblemDocuments    ProblemType = "urn:grayfed:problem:documents"     // 422: Problems names the mistakes in documents
 	ProblemChanged      ProblemType = "urn:grayfed:problem:changed"       // 409: Generation was faster, or is in progress
 	ProblemReverted     ProblemType = "urn:grayfed:problem:reverted"      // 409: Generation was written and then reverted
+	ProblemNothingToDo  ProblemType = "urn:grayfed:problem:nothing-to-do" // 409: there is nothing to roll back or to resolve
 	ProblemHeld         ProblemType = "urn:grayfed:problem:held"          // 409: edges do not follow the workspace's pointer; resolve that first
 	ProblemFolder       ProblemType = "urn:grayfed:problem:folder"        // 409: the edge reads its documents from files
 	ProblemSecret       ProblemType = "urn:grayfed:problem:secret"        // 409: the secret is in use, or an edge cannot use its value

@@ -32,6 +32,8 @@ const (
 	// With fewer requests before the trial, the other zones are the reference if they have more.
 	// A small reference has a standard error that hides any harm.
 	minReference = 100
+	// maxErrorsAlone is the share of 5xx that is harmful if there is no reference at all.
+	maxErrorsAlone = 0.1
 	// minSlow keeps a change of a millisecond from counting as slow.
 	minSlow = 25 * time.Millisecond
 )
@@ -43,8 +45,9 @@ func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary 
 	if useOthers {
 		reference = others.During
 	}
-	if zone.During.Requests == 0 || reference.Requests == 0 {
-		return false, fmt.Sprintf("%d requests, and too little traffic to compare", zone.During.Requests)
+	if during := zone.During; during.Requests == 0 || reference.Requests == 0 {
+		harmful = during.ServerErrors >= minBad && float64(during.ServerErrors) > maxErrorsAlone*float64(during.Requests)
+		return harmful, fmt.Sprintf("%d of %d requests were 5xx, and there was no traffic to compare with", during.ServerErrors, during.Requests)
 	}
 	slow := slowBound(reference)
 	summary = fmt.Sprintf("%d requests", zone.During.Requests)

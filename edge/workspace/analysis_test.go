@@ -49,6 +49,8 @@ func TestShareComparison(t *testing.T) {
 		"the zone was always worse":      {window(bad, bad), steady, ""},
 		"the zone gets better":           {window(bad, good), steady, ""},
 		"no traffic":                     {bundle.Window{}, bundle.Window{}, ""},
+		"no reference, failing":          {window(none, bad), bundle.Window{}, "were 5xx"},
+		"no reference, working":          {window(none, failing(1000, 10)), bundle.Window{}, ""},
 		"no traffic before":              {window(none, bad), steady, "were 5xx"},
 		"little traffic before":          {window(failing(10, 0), failing(1000, 500)), steady, "were 5xx"},
 		"little before, all zones alike": {window(failing(10, 0), bad), window(bad, bad), ""},

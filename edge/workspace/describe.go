@@ -71,10 +71,19 @@ func (p *planner) describe(generation int64) api.Plan {
 	}
 	for _, warning := range p.after.Warnings {
 		if !slices.Contains(p.before.Warnings, warning) || strings.HasPrefix(warning.File, p.workspace+"/") {
-			plan.Warnings = append(plan.Warnings, api.FileProblem(warning))
+			plan.Warnings = append(plan.Warnings, api.FileProblem(p.inFile(warning)))
 		}
 	}
 	return plan
+}
+
+// inFile moves a warning about a stored document to the proposal's file that has the same text.
+func (p *planner) inFile(warning config.Problem) config.Problem {
+	kind, name, _ := strings.Cut(strings.TrimPrefix(warning.File, p.workspace+"/"), "/")
+	if n, found := slices.BinarySearchFunc(p.files, config.Document{Ref: config.Ref{Kind: config.Kind(kind), Name: name}}, compareDocuments); found {
+		warning.File, warning.Line = p.files[n].File, p.files[n].Line+max(warning.Line-1, 0)
+	}
+	return warning
 }
 
 // differences lists the documents whose text differs, and the routes that inherit a change.

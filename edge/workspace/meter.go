@@ -44,6 +44,11 @@ func (m *meter) tick(now time.Time) {
 func (m *meter) observe(workspace string, g *federation.Generation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if g.State == federation.GenerationReverted && m.trials[workspace] != nil {
+		// The errors of this trial must not excuse the next one.
+		m.older, m.rotated = m.read(), time.Now()
+		m.newer = m.older
+	}
 	if g.State != federation.GenerationTrial {
 		delete(m.trials, workspace)
 	} else if t := m.trials[workspace]; t == nil || t.ID != g.ID {

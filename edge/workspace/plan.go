@@ -104,13 +104,14 @@ func (p *planner) planRollback(ctx context.Context, pointer *bundle.Pointer) (er
 		if err != nil {
 			return err
 		} else if g.State == federation.GenerationReverted {
-			return problem(http.StatusUnprocessableEntity, api.ProblemFields, "Generation Was Reverted", fmt.Sprintf(
+			return problem(http.StatusGone, api.ProblemNoGeneration, "Generation Was Reverted", fmt.Sprintf(
 				"generation %d was never active on all edges (%s); to try it again, apply the output of grayfed get documents --generation %[1]d -o yaml", g.Number, g.Reason))
 		}
 		to, hash = g.Number, g.Bundle
 	} else if pointer.State == federation.GenerationReverted {
 		// The caller may be a moment later than the edges, and must not undo the good change before.
-		return changedProblem(&pointer.Generation, "that change is taken back already; to go back further, name a generation from grayfed history")
+		return problem(http.StatusConflict, api.ProblemNothingToDo, "Nothing To Roll Back", fmt.Sprintf(
+			"generation %d is taken back already (%s); to go back further, name a generation from grayfed history", pointer.Number, pointer.Reason))
 	}
 	if to == 0 && !p.cancels(pointer) {
 		return problem(http.StatusNotFound, api.ProblemNoGeneration, "No Earlier Generation", fmt.Sprintf("workspace %s has no generation before the active one", p.workspace))

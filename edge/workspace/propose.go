@@ -101,6 +101,9 @@ func (m *Manager) readPointers(ctx context.Context) (*bundle.View, error) {
 	defer cancel()
 	for {
 		view, err := m.store.Pointers(ctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			return nil, fmt.Errorf("no answer from %s within %s", strings.Join(m.opts.Bootstrap.Etcd.Endpoints, ", "), reachTimeout)
+		}
 		if err == nil || !wait.Sleep(ctx, 50*time.Millisecond) { // an election takes about a second
 			return view, err
 		}

@@ -34,7 +34,7 @@ func (p *planner) planResolve(ctx context.Context, pointer *bundle.Pointer) (*st
 	}
 	switch {
 	case !unresolved:
-		return nil, problem(http.StatusUnprocessableEntity, api.ProblemFields, "Nothing To Resolve", "all living edges follow workspace "+p.workspace)
+		return nil, problem(http.StatusConflict, api.ProblemNothingToDo, "Nothing To Resolve", "there is nothing to resolve: all living edges follow workspace "+p.workspace)
 	case p.Use == useEdges:
 		p.next, p.newer = p.current, p.older
 		return p.running, nil
