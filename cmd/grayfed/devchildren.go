@@ -23,6 +23,7 @@ func newDevEtcdCommand() *cobra.Command {
 	flags.StringVar(&opts.Client, "client", "127.0.0.1:2379", "address for clients")
 	flags.StringVar(&opts.Peer, "peer", "127.0.0.1:2380", "address for peers")
 	flags.StringVar(&opts.Cluster, "cluster", "", "all members: name=http://host:port,... (default: this one alone)")
+	flags.BoolVar(&opts.Fsync, "fsync", false, "wait for the disk at each write, as in production")
 	return command
 }
 

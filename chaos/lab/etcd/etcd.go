@@ -36,6 +36,8 @@ type Options struct {
 	// Cluster lists all members in etcd's format: "az1=http://10.0.0.1:2380,...". Defaults
 	// to this member alone.
 	Cluster string
+	// Fsync makes each write wait for the disk, as in production. Defaults to false.
+	Fsync bool
 }
 
 // Run serves until ctx ends. It returns an error when the member cannot start
@@ -75,7 +77,7 @@ func Run(ctx context.Context, opts Options) error {
 		starting = nil
 	}
 	// A lab is disposable, so a power cut may lose its data.
-	cfg.UnsafeNoFsync = true
+	cfg.UnsafeNoFsync = !opts.Fsync
 
 	server, err := embed.StartEtcd(cfg)
 	if err != nil {
