@@ -22,7 +22,10 @@ func (r Ref) String() string { return string(r.Kind) + "/" + r.Name }
 
 // Compare orders by kind and name.
 func (r Ref) Compare(other Ref) int {
-	return cmp.Or(cmp.Compare(r.Kind, other.Kind), cmp.Compare(r.Name, other.Name))
+	if r.Kind != other.Kind {
+		return cmp.Compare(r.Kind, other.Kind)
+	}
+	return strings.Compare(r.Name, other.Name)
 }
 
 // Changes lists the documents that differ between two sets, sorted by kind and name.
@@ -35,7 +38,7 @@ type Changes struct {
 // Diff compares two sets; a nil set is empty. A route also counts as changed if another
 // document changed its meaning, for example by declaring its upstream as a service.
 func Diff(older, newer *Documents) (c Changes) {
-	before, after := cmp.Or(older, &Documents{}).byRef, cmp.Or(newer, &Documents{}).byRef
+	before, after := withoutShared(cmp.Or(older, &Documents{}), cmp.Or(newer, &Documents{}))
 	for ref, doc := range after {
 		if old := before[ref]; old == nil {
 			c.Added = append(c.Added, ref)

@@ -53,6 +53,7 @@ type Documents struct {
 	StaleSecrets Problems
 
 	byRef       map[Ref]*decoded
+	sources     []source // of Merge, in the order of linking
 	secretUsers []*decoded
 	resolved    map[secretUser]*resolved
 }
@@ -82,7 +83,8 @@ func parseDocuments(files []File, warnings []Problem) (*Documents, error) {
 // decodes the spec, and links the result with the other documents.
 type setBuilder struct {
 	mode
-	onRead func(*draft) // optional; called after each spec
+	onRead        func(*draft) // optional; called after each spec
+	previousTable *route.Table // optional; makes the new table faster to build
 
 	set       Documents
 	problems  Problems
@@ -168,7 +170,7 @@ func (b *setBuilder) finish() (*Documents, error) {
 		compiled[i] = r.compiled
 	}
 	var err error
-	if d.Table, err = route.NewCompiledTable(compiled); err != nil {
+	if d.Table, err = route.NewCompiledTable(compiled, b.previousTable); err != nil {
 		return nil, Problems{{Found: "routes that do not fit into one table (" + err.Error() + ")", Allowed: "fewer"}}
 	}
 	slices.SortStableFunc(b.warnings, comparePositions)
@@ -323,6 +325,9 @@ func (b *setBuilder) link(doc *decoded) {
 // findService returns a service that the document's workspace may use, or nil.
 func (b *setBuilder) findService(doc *draft, name string) *service {
 	s := b.services[name]
+	if s != nil {
+		name = s.Name // see readUpstream
+	}
 	doc.lookups = append(doc.lookups, lookup{name, s})
 	if s == nil || s.workspace != doc.workspace && !s.sharedWith.includes(doc.workspace) {
 		return nil

@@ -34,6 +34,13 @@ func (r *Route) FilterChain() []Filter {
 	return append(slices.Clip(r.Filters), Filter{"rewrite", r.UpstreamRewrite()})
 }
 
+func configsOf(filters []Filter) (configs []filter.Config) {
+	for _, f := range filters {
+		configs = append(configs, f.Config)
+	}
+	return configs
+}
+
 // filterKey returns the reader for a filter whose settings are the struct T. The fields' tags
 // declare the keys; edge/filter/README.md describes them. Compile checks everything else.
 func filterKey[T filter.Config](name, meaning string, planned ...string) func(*Route, *object) {

@@ -31,9 +31,11 @@ type Document struct {
 // previous may be an earlier result. Only the documents that differ from it are decoded.
 func Merge(documents []Document, previous *Documents) (*Documents, error) {
 	b := newSetBuilder(mode{}, len(documents))
-	var reusable map[Ref]*decoded
+	b.set.sources = make([]source, 0, len(documents))
+	var reusable reuser
 	if previous != nil {
-		reusable = previous.byRef
+		reusable, b.previousTable = reuser{previous.sources, previous.byRef}, previous.Table
+		b.set.Routes = slices.Grow(b.set.Routes, len(previous.Routes))
 	}
 	var newRoutes []*decoded
 	for _, kind := range allKinds() {
@@ -43,13 +45,15 @@ func Merge(documents []Document, previous *Documents) (*Documents, error) {
 				continue
 			}
 			b.count++
-			if doc := reusable[d.Ref]; doc != nil && b.isCurrent(doc, d) {
+			if doc := reusable.find(d); doc != nil && b.isCurrent(doc, d) {
 				b.claimName(doc)
 				b.link(doc)
+				b.set.sources = append(b.set.sources, source{d.Ref, d.Text, doc})
 			} else if doc := b.parse(d); doc != nil {
 				b.claimName(doc.decoded)
 				b.readSpec(doc)
 				b.link(doc.decoded)
+				b.set.sources = append(b.set.sources, source{d.Ref, d.Text, doc.decoded})
 				if doc.route != nil {
 					newRoutes = append(newRoutes, doc.decoded)
 				}
@@ -71,9 +75,9 @@ func Merge(documents []Document, previous *Documents) (*Documents, error) {
 	return set, nil
 }
 
-// isCurrent reports whether decoding d would give doc again.
+// isCurrent reports whether decoding d would give doc again, which has the same text.
 func (b *setBuilder) isCurrent(doc *decoded, d *Document) bool {
-	return doc.text == d.Text && doc.workspace == d.Workspace && !slices.ContainsFunc(doc.lookups, func(l lookup) bool {
+	return doc.workspace == d.Workspace && !slices.ContainsFunc(doc.lookups, func(l lookup) bool {
 		now := b.services[l.name]
 		return now != l.found && (now == nil || l.found == nil || now.contract != l.found.contract)
 	})

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/route"
@@ -36,6 +37,9 @@ type Route struct {
 	compiled *route.Compiled
 	matchers federation.Fingerprint // of canonicalMatchers
 	upstream place
+	// These are derived once, because each activation reads them for all routes.
+	forwarding    policy.Forwarding
+	filterConfigs []filter.Config // of FilterChain
 }
 
 // readRoute reads a bare route or the spec of a Route document.
@@ -76,6 +80,7 @@ func (b *setBuilder) readRoute(doc *draft) {
 	o.planned("auth", "transcode", "mirror", "compression", "cache", "cohort", "fault")
 
 	if len(b.problems) == 0 {
+		r.forwarding, r.filterConfigs = r.newForwarding(), configsOf(r.FilterChain())
 		doc.warnIfHealthPathDiffers(o.child("rewrite"), service.HealthPath)
 	}
 }
@@ -165,7 +170,9 @@ var retryReasons = map[string]policy.RetryOn{
 }
 
 // Forwarding returns the route's timeouts, retries and hash keys.
-func (r *Route) Forwarding() policy.Forwarding {
+func (r *Route) Forwarding() policy.Forwarding { return r.forwarding }
+
+func (r *Route) newForwarding() policy.Forwarding {
 	t := r.Timeouts
 	f := policy.Forwarding{
 		Timeouts: exchange.Timeouts{Connect: t.Connect, TLS: t.TLS, Head: t.ResponseHeader, Idle: t.Idle},
@@ -233,6 +240,9 @@ func (b *setBuilder) readUpstream(doc *draft) (s *service) {
 		if r.Service, s = u.Host, b.findService(doc, u.Host); s == nil {
 			r.Upstream, r.Service, r.upstream = u, net.JoinHostPort(u.Host, strconv.Itoa(int(u.Port))), k.place()
 		}
+	}
+	if s != nil {
+		r.Service = s.Name // equal text, but one copy for all routes stays in the CPU cache
 	}
 	return cmp.Or(s, &service{Service: new(federation.Service), policy: DefaultServicePolicy()})
 }

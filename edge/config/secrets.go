@@ -163,16 +163,18 @@ func (d *Documents) KeyPair(c *Certificate) *tls.Certificate {
 }
 
 // Filters returns the settings of [Route.FilterChain], with the values of secrets if the set is
-// from WithSecrets.
-func (d *Documents) Filters(r *Route) (configs []filter.Config) {
-	for _, f := range r.FilterChain() {
-		if rule, ok := f.Config.(rewrite.Rule); ok {
+// from WithSecrets. The caller must not modify them: a route without secrets has the same slice in
+// every set.
+func (d *Documents) Filters(r *Route) []filter.Config {
+	configs := r.filterConfigs
+	for i, config := range configs {
+		if rule, ok := config.(rewrite.Rule); ok {
 			if secrets := d.resolvedOf(Ref{KindRoute, r.ID}); secrets != nil {
 				rule.Request = secrets.headers
-				f.Config = rule
+				configs = slices.Clone(configs)
+				configs[i] = rule
 			}
 		}
-		configs = append(configs, f.Config)
 	}
 	return configs
 }

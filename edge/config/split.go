@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -13,19 +14,20 @@ import (
 // keeps its text and comments unless it depends on the rest of its file, as in JSON or through
 // an alias. A text that one of known has is not parsed at all. The error is a [Problems].
 func Split(workspace string, files []File, known []Document) ([]Document, error) {
-	refs := make(map[string]Ref, len(known))
+	byText := make(map[string]*Document, len(known))
 	for i := range known {
-		refs[known[i].Text] = known[i].Ref
+		byText[known[i].Text] = &known[i]
 	}
-	var all []Document
+	var parts [][]Document
 	var problems Problems
 	for _, file := range files {
-		documents := splitText(file, refs)
+		documents := splitText(file, byText)
 		if documents == nil {
 			documents = splitNodes(file, &problems)
 		}
-		all = append(all, documents...)
+		parts = append(parts, documents)
 	}
+	all := slices.Concat(parts...)
 	first := make(map[Ref]*Document, len(all))
 	for i := range all {
 		d := &all[i]
@@ -40,7 +42,7 @@ func Split(workspace string, files []File, known []Document) ([]Document, error)
 
 // splitText cuts a file into documents by its lines. It returns nil unless each part is one
 // document with a valid kind and name.
-func splitText(file File, known map[string]Ref) (documents []Document) {
+func splitText(file File, known map[string]*Document) (documents []Document) {
 	if !utf8.Valid(file.Data) {
 		return nil
 	}
@@ -49,7 +51,8 @@ func splitText(file File, known map[string]Ref) (documents []Document) {
 	for i := range documents {
 		d := &documents[i]
 		d.File = file.Name
-		if d.Ref = known[d.Text]; d.Kind != "" {
+		if same := known[d.Text]; same != nil {
+			d.Ref, d.Text = same.Ref, same.Text // the same memory makes later comparisons cheap
 			continue
 		}
 		node, isItem := parseOne(d.Text, d.Line)
@@ -67,12 +70,23 @@ func splitText(file File, known map[string]Ref) (documents []Document) {
 }
 
 // cut divides text at each line "---", and a list at each item. Comments go with what follows
-// them, and are dropped if nothing does. It returns nil for other markers of YAML.
+// them, and are dropped if nothing does. It returns nil for other markers and line breaks of YAML.
 func cut(text string) (parts []Document) {
+	for _, lineBreak := range []string{"\r", "\u0085", "\u2028", "\u2029"} {
+		if strings.Contains(text, lineBreak) {
+			return nil
+		}
+	}
+	parts = make([]Document, 0, strings.Count(text, "\n-")+1)
 	var start, next, nextLine int // where this part begins, and where the next one would
 	offset, number, items, open := 0, 0, 0, false
 	for line := range strings.Lines(text) {
 		number++
+		if open && isInner(line) { // most lines
+			offset += len(line)
+			parts[len(parts)-1].Text, nextLine = text[start:offset], 0
+			continue
+		}
 		content := strings.TrimLeft(line, " \t")
 		if content != "\n" && nextLine == 0 {
 			next, nextLine = offset, number
@@ -85,7 +99,7 @@ func cut(text string) (parts []Document) {
 		case strings.TrimRight(line, " \t\n") == "---":
 			nextLine, items, open = 0, 0, false
 			continue
-		case strings.HasPrefix(line, "---") || strings.HasPrefix(line, "...") || line[0] == '%' || strings.ContainsAny(line, "\r\u0085\u2028\u2029"):
+		case strings.HasPrefix(line, "---") || strings.HasPrefix(line, "...") || line[0] == '%':
 			return nil
 		case !open || isItem && items > 0:
 			start, open, parts = next, true, append(parts, Document{Line: nextLine})
@@ -96,7 +110,16 @@ func cut(text string) (parts []Document) {
 		}
 		parts[len(parts)-1].Text, nextLine = text[start:offset], 0
 	}
+	if len(parts) == 0 {
+		return nil
+	}
 	return parts
+}
+
+// isInner reports whether a line certainly continues a document: it begins with a lower-case
+// letter or a space, and is not blank.
+func isInner(line string) bool {
+	return ('a' <= line[0] && line[0] <= 'z' || line[0] == ' ') && line[len(line)-2] > ' '
 }
 
 // parseOne returns the only document in text, which may be the only item of a list, or nil.

@@ -84,6 +84,12 @@ func (c *literalChildren) add(text string) *node {
 		return n
 	}
 	child := literalChild{head: headOf(text), text: text, node: &node{best: rankNone}}
+	c.put(child)
+	return child.node
+}
+
+// put adds a child whose text is new.
+func (c *literalChildren) put(child literalChild) {
 	hashed := c.hashed()
 	c.count++
 	switch {
@@ -92,9 +98,8 @@ func (c *literalChildren) add(text string) *node {
 	case !hashed || 4*c.count > 3*len(c.entries):
 		c.rebuild(child)
 	default:
-		*c.slot(child.head, text) = child
+		*c.slot(child.head, child.text) = child
 	}
-	return child.node
 }
 
 // rebuild adds a child and rehashes into a table that is at most half full.

@@ -102,28 +102,31 @@ func NewTable(routes []Route) (*Table, error) {
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
-	return NewCompiledTable(compiled)
+	return NewCompiledTable(compiled, nil)
 }
 
 // NewCompiledTable is [NewTable] for routes that are compiled already and have unique ids.
-func NewCompiledTable(routes []*Compiled) (*Table, error) {
+//
+// previous may be an earlier table, or nil. It does not change the result, but saves most of the
+// work if both have their routes sorted by id and share most of them.
+func NewCompiledTable(routes []*Compiled, previous *Table) (*Table, error) {
 	if len(routes) > MaxRoutes {
 		return nil, fmt.Errorf("found %d routes, allowed at most %d", len(routes), MaxRoutes)
 	}
-	t := &Table{
-		exact:    make(map[string]*node),
-		wildcard: make(map[string]*node),
-		routes:   routes,
-		order:    make([]int32, len(routes)),
+	if previous != nil && slices.EqualFunc(routes, previous.routes, (*Compiled).matchesLike) {
+		t := *previous
+		t.routes = routes
+		return &t, nil
 	}
-	for i := range t.order {
-		t.order[i] = int32(i)
+	if previous == nil || len(previous.methods) > len(standardMethods) { // unused methods must free their bits
+		previous = new(Table)
 	}
-	slices.SortFunc(t.order, func(a, b int32) int { return routes[a].compare(routes[b]) })
+	t, missing := previous.copyFor(routes)
 	var errs []error
-	for rank, i := range t.order {
-		if err := t.insert(routes[i], int32(rank)); err != nil {
-			errs = append(errs, fmt.Errorf("route %q: %w", routes[i].ID, err))
+	for _, rank := range missing {
+		c := routes[t.order[rank]]
+		if err := t.insert(c, rank); err != nil {
+			errs = append(errs, fmt.Errorf("route %q: %w", c.ID, err))
 		}
 	}
 	if len(errs) > 0 {
@@ -161,8 +164,7 @@ func (c *Compiled) compare(other *Compiled) int {
 	)
 }
 
-// insert puts a route into the tree of its host. Routes come by rank, so that
-// lists stay sorted.
+// insert puts a route into the tree of its host.
 func (t *Table) insert(c *Compiled, rank int32) error {
 	leaf := candidate{rank: rank}
 	for i, method := range c.Methods {
@@ -181,15 +183,28 @@ func (t *Table) insert(c *Compiled, rank int32) error {
 	n := t.root(c)
 	n.best = min(n.best, rank)
 	for i := range c.pattern.segments {
-		n = n.child(&c.pattern.segments[i])
-		n.best = min(n.best, rank)
+		parent := n
+		if n = n.child(&c.pattern.segments[i]); rank < n.best {
+			n.best = rank
+			parent.children.sortPatterns()
+		}
 	}
 	if c.pattern.rest {
-		n.rests = append(n.rests, leaf)
+		n.rests = insertByRank(n.rests, leaf)
 	} else {
-		n.ends = append(n.ends, leaf)
+		n.ends = insertByRank(n.ends, leaf)
 	}
 	return nil
+}
+
+func insertByRank(list []candidate, c candidate) []candidate {
+	at, _ := slices.BinarySearchFunc(list, c, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
+	return slices.Insert(list, at, c)
+}
+
+// sortPatterns puts the branch with the best route first, so that its match prunes the others.
+func (c *children) sortPatterns() {
+	slices.SortFunc(c.patterns, func(a, b patternChild) int { return cmp.Compare(a.node.best, b.node.best) })
 }
 
 func (t *Table) root(c *Compiled) *node {
