@@ -83,7 +83,12 @@ func gatewayConfig(docs *config.Documents) gateway.Config {
 	}
 	for i, r := range docs.Routes {
 		c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r)}
-		c.Policies[r.Service] = docs.Policy(r.Service).Service
+		if r.Upstream.Kind == config.UpstreamDNS { // it has no Service document
+			c.Policies[r.Service] = docs.Policy(r.Service).Service
+		}
+	}
+	for name, p := range docs.Policies {
+		c.Policies[name] = p.Service
 	}
 	return c
 }

@@ -3,6 +3,8 @@ package forward
 import (
 	"cmp"
 	"fmt"
+	"reflect"
+	"slices"
 
 	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/federation"
@@ -26,7 +28,8 @@ type Route struct {
 
 // SetConfig replaces the configuration and makes c.Routes usable for requests. Requests on
 // earlier routes continue. After an error nothing has changed. The caller must not modify c
-// afterwards, or pass the same routes again.
+// afterwards, or pass the same routes again. A service keeps its plan if its policy is equal, and its
+// document and all releases are the same pointers as before.
 func (f *Forwarder) SetConfig(c Config) error {
 	if err := c.validate(); err != nil {
 		return err
@@ -40,13 +43,23 @@ func (f *Forwarder) SetConfig(c Config) error {
 		queued[name] = s.currentQueues()
 	}
 	f.retireRoutes(f.config.Routes, c.Routes)
-	f.config = c
+	before, declaredBefore := f.config, f.declared
+	f.config, f.declared = c, make(map[string]*federation.Service, len(c.Services))
+	for _, declared := range c.Services {
+		f.declared[declared.Name] = declared
+	}
+	sameReleases := slices.Equal(before.Releases, c.Releases)
 	for _, r := range c.Routes {
-		if next[r.Service] == nil {
-			next[r.Service] = newService(r.Service, old[r.Service])
-			f.plan(next[r.Service])
+		s := next[r.Service]
+		if name := r.Service; s == nil {
+			s = old[name]
+			if s == nil || !sameReleases || declaredBefore[name] != f.declared[name] || !reflect.DeepEqual(before.Policies[name], c.Policies[name]) {
+				s = newService(name, s)
+				f.plan(s)
+			}
+			next[name] = s
 		}
-		r.service, r.RetryOn = next[r.Service], cmp.Or(r.RetryOn, policy.RetryDefault)
+		r.service, r.RetryOn = s, cmp.Or(r.RetryOn, policy.RetryDefault)
 	}
 	f.services.Store(&next)
 	for name, s := range old {

@@ -121,10 +121,11 @@ type Forwarder struct {
 	opened      map[*endpoint]bool // upstreamsMu; endpoints with a transport
 	closing     map[*endpoint]bool // upstreamsMu; endpoints that the catalog has removed
 
-	mu           sync.Mutex        // orders changes of plans; requests do not take it
-	config       Config            // mu
-	draining     draining          // mu
-	sharedLimits map[int64]*limits // mu; see limits
+	mu           sync.Mutex                     // orders changes of plans; requests do not take it
+	config       Config                         // mu
+	declared     map[string]*federation.Service // mu; config.Services by name
+	draining     draining                       // mu
+	sharedLimits map[int64]*limits              // mu; see limits
 }
 
 // New returns a forwarder without services and endpoints. It starts nothing.

@@ -83,6 +83,7 @@ func (f *Forwarder) SetSnapshot(snap *federation.Snapshot, changed []string, all
 func (f *Forwarder) plan(s *service) {
 	in := route.PlanInput{
 		Name:      s.name,
+		Service:   f.declared[s.name],
 		Releases:  f.config.Releases,
 		Topology:  &f.opts.Topology,
 		Demoted:   f.demotedZones(),
@@ -91,11 +92,6 @@ func (f *Forwarder) plan(s *service) {
 	}
 	if snap := f.snapshot.Load(); snap != nil {
 		in.View = snap.Service(s.name)
-	}
-	for _, declared := range f.config.Services {
-		if declared.Name == s.name {
-			in.Service = declared
-		}
 	}
 	p := &servicePlan{Plan: route.NewPlan(in), policy: f.config.Policies[s.name]}
 	p.makePickers(s.current.Load())

@@ -52,6 +52,14 @@ func (f *Forwarder) setDraining(e *endpoint, draining bool) {
 
 // retireRoutes starts the drain of the old routes that next lacks. The caller holds mu.
 func (f *Forwarder) retireRoutes(old, next []*Route) {
+	// Most changes leave both ends of the list as they are.
+	same := func(a, b *Route) bool { return a.ID == b.ID && a.Service == b.Service }
+	for len(old) > 0 && len(next) > 0 && same(old[0], next[0]) {
+		old, next = old[1:], next[1:]
+	}
+	for len(old) > 0 && len(next) > 0 && same(old[len(old)-1], next[len(next)-1]) {
+		old, next = old[:len(old)-1], next[:len(next)-1]
+	}
 	now := f.opts.Now()
 	for _, r := range old {
 		f.draining.routes[routeKey{r.ID, r.Service}] = now

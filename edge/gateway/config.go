@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
@@ -33,7 +34,10 @@ type Route struct {
 type routing struct {
 	table  *route.Table
 	routes []compiledRoute      // by the table's index
-	series map[string]seriesSet // by route id, including peer routes and none
+	series map[string]seriesSet // of peer routes and none, by route id
+	// These let the next configuration reuse what has not changed.
+	filters  [][]filter.Config // by the table's index
+	releases []*federation.Release
 }
 
 // compiledRoute is what requests need of a route. Among thousands of routes it is rarely in
@@ -69,41 +73,51 @@ func (s seriesSet) of(subset string) *observe.RequestSeries {
 func (g *Gateway) SetConfig(c Config) error {
 	g.configMu.Lock()
 	defer g.configMu.Unlock()
-	next, err := g.compile(&c, g.routing.Load())
+	old := g.routing.Load()
+	next, kept, err := g.compile(&c, old)
 	if err != nil {
 		return err
 	}
-	g.addSeries(next, c.Releases)
-	defer g.forgetSeries()
-	forwarding := forward.Config{Services: c.Services, Releases: c.Releases, Policies: c.Policies}
+	g.addSeries(next)
+	forwarding := forward.Config{Routes: make([]*forward.Route, len(next.routes)), Services: c.Services, Releases: c.Releases, Policies: c.Policies}
 	for i := range next.routes {
-		forwarding.Routes = append(forwarding.Routes, &next.routes[i].forward)
+		forwarding.Routes[i] = &next.routes[i].forward
 	}
 	if err := g.opts.Forwarder.SetConfig(forwarding); err != nil {
+		g.forgetSeries(old)
 		return err
 	}
 	// Nothing fails from here on.
 	g.routing.Store(next)
+	if kept < len(old.routes) {
+		g.forgetSeries(next)
+	}
 	return nil
 }
 
-func (g *Gateway) compile(c *Config, old *routing) (_ *routing, err error) {
-	previous := make(map[string]*filter.Chain)
-	for i := range old.routes {
-		if r := &old.routes[i]; r.filters != nil {
-			previous[r.forward.ID] = r.filters
-		}
-	}
-	next := &routing{table: c.Table, routes: make([]compiledRoute, len(c.Routes))}
+// compile returns the next routing, and how many routes have kept their series from the old one.
+func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err error) {
+	next = &routing{table: c.Table, routes: make([]compiledRoute, len(c.Routes)), filters: make([][]filter.Config, len(c.Routes)), releases: c.Releases}
+	sameReleases, finder := slices.Equal(c.Releases, old.releases), routeFinder{routes: old.routes}
 	for i := range c.Routes {
-		r := &c.Routes[i]
-		filters, err := filter.Compile(r.Filters, filter.Route{ID: r.ID, Service: r.Service, Edge: g.opts.Edge, Zone: g.opts.Zone}, previous[r.ID])
-		if err != nil {
-			return nil, fmt.Errorf("route %q: %w", r.ID, err)
+		r, compiled := &c.Routes[i], &next.routes[i]
+		next.filters[i] = r.Filters
+		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding}}
+		if n, found := finder.find(r.ID); found {
+			before := &old.routes[n]
+			compiled.filters = before.filters
+			sameService := before.forward.Service == r.Service
+			if sameService && sameReleases {
+				compiled.series = before.series
+				kept++
+			}
+			if sameService && isSameSlice(r.Filters, old.filters[n]) {
+				continue
+			}
 		}
-		next.routes[i] = compiledRoute{
-			filters: filters, tags: r.Tags, explain: r.Explain,
-			forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding},
+		compiled.filters, err = filter.Compile(r.Filters, filter.Route{ID: r.ID, Service: r.Service, Edge: g.opts.Edge, Zone: g.opts.Zone}, compiled.filters)
+		if err != nil {
+			return nil, 0, fmt.Errorf("route %q: %w", r.ID, err)
 		}
 	}
 	if next.table == nil {
@@ -113,40 +127,77 @@ func (g *Gateway) compile(c *Config, old *routing) (_ *routing, err error) {
 		}
 		next.table, err = route.NewTable(matchers)
 	}
-	return next, err
+	return next, kept, err
 }
 
-// addSeries creates the request metrics of each route and subset.
-func (g *Gateway) addSeries(r *routing, releases []*federation.Release) {
+// isSameSlice reports whether two slices are the same memory. A configuration is never modified,
+// so they then have the same content.
+func isSameSlice(a, b []filter.Config) bool {
+	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
+}
+
+// routeFinder finds routes by id. It needs no map as long as they are asked for in their order.
+type routeFinder struct {
+	routes []compiledRoute
+	next   int
+	byID   map[string]int
+}
+
+func (f *routeFinder) find(id string) (index int, found bool) {
+	if index = f.next; index >= len(f.routes) || f.routes[index].forward.ID != id {
+		if f.byID == nil {
+			f.byID = make(map[string]int, len(f.routes))
+			for i := range f.routes {
+				f.byID[f.routes[i].forward.ID] = i
+			}
+		}
+		if index, found = f.byID[id]; !found {
+			return 0, false
+		}
+	}
+	f.next = index + 1
+	return index, true
+}
+
+// addSeries creates the request metrics of each subset, for the routes that have none yet.
+func (g *Gateway) addSeries(r *routing) {
 	if g.opts.Requests == nil {
 		return
 	}
-	r.series = make(map[string]seriesSet)
-	add := func(id string, subsets []string) seriesSet {
+	newSet := func(id string, subsets []string) (set seriesSet) {
 		for _, subset := range subsets {
-			r.series[id] = append(r.series[id], subsetSeries{subset, g.opts.Requests.For(id, subset)})
+			set = append(set, subsetSeries{subset, g.opts.Requests.For(id, subset)})
 		}
-		return r.series[id]
+		return set
 	}
-	add(none, []string{none})
+	r.series = map[string]seriesSet{none: newSet(none, []string{none})}
 	subsets := make(map[string][]string)
 	for i := range r.routes {
 		m := &r.routes[i].forward
 		if subsets[m.Service] == nil {
-			subsets[m.Service] = subsetsOf(m.Service, releases)
-			if g.opts.Peers {
-				add(forward.PeerRouteID(m.Service), subsets[m.Service])
+			subsets[m.Service] = subsetsOf(m.Service, r.releases)
+			if id := forward.PeerRouteID(m.Service); g.opts.Peers {
+				r.series[id] = newSet(id, subsets[m.Service])
 			}
 		}
-		r.routes[i].series = add(m.ID, subsets[m.Service])
+		if r.routes[i].series == nil {
+			r.routes[i].series = newSet(m.ID, subsets[m.Service])
+		}
 	}
 }
 
-// forgetSeries removes the request metrics that the current configuration does not use.
-func (g *Gateway) forgetSeries() {
-	if series := g.routing.Load().series; g.opts.Requests != nil {
-		g.opts.Requests.Forget(func(id, subset string) bool { return series[id].of(subset) != nil })
+// forgetSeries removes the request metrics that a configuration does not use.
+func (g *Gateway) forgetSeries(r *routing) {
+	if g.opts.Requests == nil {
+		return
 	}
+	finder := routeFinder{routes: r.routes}
+	g.opts.Requests.Forget(func(id, subset string) bool {
+		if n, found := finder.find(id); found && r.routes[n].series.of(subset) != nil {
+			return true
+		}
+		return r.series[id].of(subset) != nil
+	})
 }
 
 // subsetsOf returns the subset labels that requests to a service can have.
