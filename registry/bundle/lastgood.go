@@ -1,9 +1,12 @@
 package bundle
 
 import (
+	"bufio"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
@@ -27,20 +30,31 @@ type LastGood struct {
 type lastGoodFile struct {
 	LastGood
 	Federation string            `json:"federation"`
-	Bundles    map[string]string `json:"bundles"` // hashes by workspace
-	Content    map[string]string `json:"content"` // manifests and chunks by hash
+	Bundles    map[string]string `json:"bundles"`           // hashes by workspace
+	Content    map[string]string `json:"content,omitempty"` // manifests and chunks by hash
 }
 
 // SaveLastGood replaces the file at path, see [federation.ReplaceFile].
 func (s *Store) SaveLastGood(path string, last LastGood) error {
-	file := lastGoodFile{last, s.federation, make(map[string]string), make(map[string]string)}
+	file, content := lastGoodFile{LastGood: last, Federation: s.federation, Bundles: make(map[string]string)}, make(map[string]string)
 	for name, local := range last.Workspaces {
-		file.Bundles[name], file.Content[local.Bundle.Hash] = local.Bundle.Hash, local.Bundle.manifest
+		file.Bundles[name], content[local.Bundle.Hash] = local.Bundle.Hash, local.Bundle.manifest
 		for _, c := range local.Bundle.chunks {
-			file.Content[c.hash] = c.data
+			content[c.hash] = c.data
 		}
 	}
-	return federation.ReplaceFile(path, func(out io.Writer) error { _, err := io.WriteString(out, encode(file)); return err })
+	// The content is encoded chunk by chunk. All at once, it would allocate four times its size.
+	return federation.ReplaceFile(path, func(out io.Writer) error {
+		w := bufio.NewWriterSize(out, 64<<10) // Flush returns the first error of any write
+		values, separator := json.NewEncoder(w), ""
+		_, _ = w.WriteString(strings.TrimSuffix(encode(file), "}") + `,"content":{`)
+		for hash, data := range content {
+			_, _ = w.WriteString(separator + `"` + hash + `":`)
+			_, separator = values.Encode(data), ","
+		}
+		_, _ = w.WriteString("}}")
+		return w.Flush()
+	})
 }
 
 // ReadLastGood reads what SaveLastGood wrote. Without a file, the error wraps [os.ErrNotExist].
