@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -94,6 +95,8 @@ func (c *change) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	// Nearly all that the command allocates is copies of the files, which it needs until it exits.
+	debug.SetGCPercent(800)
 	var files []config.File
 	if files, c.warnings, err = config.ReadFiles(withStdin(c.paths)); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -145,7 +146,12 @@ func readFile(path string) ([]byte, Problems) {
 		return nil, fileError(path, err, "a readable file")
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
+	var content bytes.Buffer
+	if info, err := f.Stat(); err == nil { // one read and no copies, unless the file grows
+		content.Grow(int(min(info.Size(), MaxFileSize)) + bytes.MinRead)
+	}
+	_, err = content.ReadFrom(io.LimitReader(f, MaxFileSize+1))
+	data := content.Bytes()
 	switch {
 	case err != nil:
 		return nil, fileError(path, err, "a readable file")
