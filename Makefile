@@ -168,6 +168,18 @@ fedbench: build ## Measure the federation: registration, a zone's death, 100,000
 	go build -trimpath -o bin/peerbench ./cmd/peerbench
 	@set -e; for mode in register kill instances; do bin/peerbench -mode $$mode $(PEERBENCH_FLAGS); done
 
+.PHONY: configbench
+configbench: build ## Measure grayfed apply: latency, 10,000 routes, killed processes, Git, repairs (7 minutes)
+	go build -trimpath -o bin/peerbench ./cmd/peerbench
+	@failed=; for mode in apply apply-large apply-kill apply-git; do \
+		echo "== $$mode"; bin/peerbench -mode $$mode $(PEERBENCH_FLAGS) || failed="$$failed $$mode"; \
+	done; \
+	echo "== repairs"; \
+	if log=$$(go test ./edge -count 1 -run TestCorruptedViewsAreRepaired -corruptions 100 -v 2>&1); then \
+		echo "$$log" | sed -n 's/.*\(corrupted views repaired.*\)/\1 (goal: all 100, within 2 s)/p'; \
+	else echo "$$log" | tail -n 50; failed="$$failed repairs"; fi; \
+	if [ -n "$$failed" ]; then echo "failed:$$failed"; exit 1; fi
+
 .PHONY: clean
 clean: ## Remove binaries and reports
 	rm -rf bin reports

@@ -39,21 +39,20 @@ type edge struct {
 	*process
 	target
 	location
-	Admin, Gossip, Etcd string
-	Peers               []string
-	AccessLog           bool
-	api                 *api.Client
+	Admin, Gossip   string
+	Peers, Etcd     []string
+	DocumentsInEtcd bool
+	AccessLog       bool
+	api             *api.Client
 }
 
 // startFederation starts etcd and one edge per zone. It waits until all edges are ready and
 // see each other.
 func (b *bench) startFederation(ctx context.Context, g *group, zones []location, s setup) (etcd *process, edges []*edge, err error) {
-	count := len(zones)
-	addresses, err := freeAddresses(3*count + 2)
+	store, err := freeAddresses(2)
 	if err != nil {
 		return nil, nil, err
 	}
-	gossip, data, admin, store := addresses[:count], addresses[count:], addresses[2*count:], addresses[3*count:]
 	documents := map[string]any{"Service": benchService, "Stable": stableRelease, "Tag": canaryRelease, "Routes": s.routes}
 	if err := g.render("documents.yaml", "grayfed-documents.yaml", documents); err != nil {
 		return nil, nil, err
@@ -65,20 +64,32 @@ func (b *bench) startFederation(ctx context.Context, g *group, zones []location,
 	if err := etcd.awaitListener(ctx, store[0]); err != nil {
 		return nil, nil, err
 	}
+	edges, err = b.startEdges(ctx, g, zones, edge{target: target{protocol: s.protocol}, AccessLog: s.accessLog, Etcd: store[:1]})
+	return etcd, edges, err
+}
+
+// startEdges starts one edge per zone with the settings of common. It waits until all edges are
+// ready and see each other.
+func (b *bench) startEdges(ctx context.Context, g *group, zones []location, common edge) (edges []*edge, err error) {
+	count := len(zones)
+	addresses, err := freeAddresses(3 * count)
+	if err != nil {
+		return nil, err
+	}
+	gossip, data, admin := addresses[:count], addresses[count:], addresses[2*count:]
 	for n, zone := range zones {
-		e := &edge{
-			target: target{s.protocol, b.cert, data[n]}, location: zone, AccessLog: s.accessLog,
-			Admin: admin[n], Gossip: gossip[n], Etcd: store[0], Peers: slices.Concat(gossip[:n], gossip[n+1:]),
-		}
+		e := new(common)
+		e.target, e.location = target{common.protocol, b.cert, data[n]}, zone
+		e.Admin, e.Gossip, e.Peers = admin[n], gossip[n], slices.Concat(gossip[:n], gossip[n+1:])
 		if err := g.render(e.Zone+".yaml", "grayfed-edge.yaml", e); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		if err := b.startEdge(g, e); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		edges = append(edges, e)
 	}
-	return etcd, edges, awaitAll(ctx, edges, func(e *edge) error { return e.joined(ctx, count) })
+	return edges, awaitAll(ctx, edges, func(e *edge) error { return e.joined(ctx, count) })
 }
 
 // startEdge starts the edge's process and does not wait for it.

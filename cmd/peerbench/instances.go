@@ -163,21 +163,27 @@ func liveHeap(ctx context.Context, url string) (float64, error) {
 
 // scrapeHeap returns a Go program's heap size and its number of garbage collections.
 func scrapeHeap(ctx context.Context, c *http.Client, url string) (heap, cycles float64, err error) {
+	err = scrape(ctx, c, url, map[string]*float64{"go_memstats_heap_alloc_bytes": &heap, "go_gc_duration_seconds_count": &cycles})
+	return heap, cycles, err
+}
+
+// scrape reads metrics without labels into values, by name.
+func scrape(ctx context.Context, c *http.Client, url string, values map[string]*float64) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	r, err := c.Do(request)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	defer r.Body.Close()
 	text, err := io.ReadAll(r.Body)
-	for name, into := range map[string]*float64{"go_memstats_heap_alloc_bytes": &heap, "go_gc_duration_seconds_count": &cycles} {
+	for name, into := range values {
 		_, value, _ := strings.Cut("\n"+string(text), "\n"+name+" ")
 		if _, scanErr := fmt.Sscan(value, into); scanErr != nil {
 			err = errors.Join(err, fmt.Errorf("GET %s (%s): no value of %s", url, r.Status, name))
 		}
 	}
-	return heap, cycles, err
+	return err
 }

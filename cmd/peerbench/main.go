@@ -54,7 +54,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if n := r.invalid(); n > 0 {
 		return fmt.Errorf("%d measurements are invalid: the report has the reasons", n)
 	}
-	return nil
+	return r.incorrect()
 }
 
 // server is a server that this program runs in a copy of itself, until it is killed.

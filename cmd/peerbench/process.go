@@ -34,6 +34,7 @@ var configs embed.FS
 // group owns the processes of one measurement and the folder with their files.
 type group struct {
 	dir       string
+	env       []string // for the processes that start next, in addition to the usual variables
 	processes []*process
 }
 
@@ -105,6 +106,7 @@ func (g *group) startLimited(workers int, name, program string, args ...string) 
 	defer log.Close() // the child has its own copy
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env = g.dir, append(os.Environ(), "LC_ALL=C", "HOME="+g.dir, "XDG_DATA_HOME="+g.dir, "XDG_CONFIG_HOME="+g.dir)
+	cmd.Env = append(cmd.Env, g.env...)
 	if workers > 0 {
 		cmd.Env = append(cmd.Env, "GOMAXPROCS="+strconv.Itoa(workers))
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -40,6 +41,8 @@ type figure struct {
 	Measured float64  `json:"measured"`
 	AtMost   *float64 `json:"at_most,omitempty"`
 	Missed   bool     `json:"missed,omitempty"`
+	// Required says that the goal is about correctness, so missing it fails the run.
+	Required bool `json:"required,omitempty"`
 }
 
 // table adds a table that has the given columns after the rows' names.
@@ -55,6 +58,22 @@ func (r *report) figure(name string, measured float64, unit string) {
 
 func (r *report) goal(name string, measured, atMost float64, unit string) {
 	r.Figures = append(r.Figures, figure{Name: name, Unit: unit, Measured: measured, AtMost: &atMost, Missed: measured > atMost})
+}
+
+// requireNone adds a count that must be 0.
+func (r *report) requireNone(name string, count int) {
+	r.goal(name, float64(count), 0, "")
+	r.Figures[len(r.Figures)-1].Required = true
+}
+
+// incorrect returns an error that names the required goals that are missed, or nil.
+func (r *report) incorrect() (err error) {
+	for _, f := range r.Figures {
+		if f.Required && f.Missed {
+			err = errors.Join(err, fmt.Errorf("%s: found %v, allowed %v", f.Name, f.Measured, *f.AtMost))
+		}
+	}
+	return err
 }
 
 func (r *report) note(format string, args ...any) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +25,8 @@ type mode struct {
 	connections []int
 	// goal is the highest acceptable ratio of grayfed's CPU time to the baseline's, or 0.
 	goal float64
+	// changes is the default of -changes. It is 0 unless the mode runs grayfed apply.
+	changes int
 }
 
 func modes() map[string]mode {
@@ -39,10 +42,14 @@ func modes() map[string]mode {
 			run: (*bench).compare, peers: allPeers, connections: []int{32}},
 		"routes": {help: "cost per request with many routes",
 			run: (*bench).routes, peers: grayfed, connections: []int{64}, goal: 1.1},
-		"idle":      {help: "memory of idle connections and edges", run: (*bench).idle, peers: []string{peerNginx, peerGrayfed}},
-		"register":  {help: "time until all edges serve a new instance", run: (*bench).register, peers: grayfed},
-		"kill":      {help: "failover when a zone's canaries die under load", run: (*bench).kill, peers: grayfed},
-		"instances": {help: "start time and memory with many instances", run: (*bench).instances, peers: grayfed},
+		"idle":        {help: "memory of idle connections and edges", run: (*bench).idle, peers: []string{peerNginx, peerGrayfed}},
+		"register":    {help: "time until all edges serve a new instance", run: (*bench).register, peers: grayfed},
+		"kill":        {help: "failover when a zone's canaries die under load", run: (*bench).kill, peers: grayfed},
+		"instances":   {help: "start time and memory with many instances", run: (*bench).instances, peers: grayfed},
+		"apply":       {help: "time until all edges serve a changed route", run: (*bench).applySmall, peers: grayfed, changes: 1000},
+		"apply-large": {help: "like apply, among many routes", run: (*bench).applyLarge, peers: grayfed, changes: 300},
+		"apply-kill":  {help: "edges that differ after an apply, while processes are killed", run: (*bench).applyKill, peers: grayfed, changes: 200},
+		"apply-git":   {help: "time from a Git commit until all edges run it", run: (*bench).applyGit, peers: grayfed, changes: 10},
 	}
 }
 
@@ -64,6 +71,9 @@ type settings struct {
 	RegistrationRate int `json:"registration_rate"`
 	Rate             int `json:"rate"`
 	Instances        int `json:"instances"`
+	Changes          int `json:"changes"`
+	Routes           int `json:"routes"`
+	Seed             int `json:"seed"`
 
 	Output string `json:"-"`
 	Keep   bool   `json:"-"`
@@ -101,7 +111,7 @@ func parseSettings(args []string, stderr io.Writer) (settings, error) {
 
 	names, help := slices.Sorted(maps.Keys(modes())), "what to measure:\n"
 	for _, name := range names {
-		help += fmt.Sprintf("  %-10s %s\n", name, modes()[name].help)
+		help += fmt.Sprintf("  %-11s %s\n", name, modes()[name].help)
 	}
 	flags.StringVar(&s.Mode, "mode", "load", help)
 	number(&s.Rounds, "rounds", 5, 1, 100, "how often each measurement is repeated")
@@ -122,8 +132,11 @@ func parseSettings(args []string, stderr io.Writer) (settings, error) {
 	number(&s.Idle, "idle", 10000, 1, 30000, "mode idle: connections to keep open")
 	number(&s.Registrations, "registrations", 1000, 1, 20000, "mode register: registrations per edge")
 	number(&s.RegistrationRate, "registration-rate", 100, 1, 10000, "mode register: registrations per second")
-	number(&s.Rate, "rate", 2000, 1, 50000, "mode kill: requests per second")
+	number(&s.Rate, "rate", 2000, 1, 50000, "modes kill, apply and apply-large: requests per second")
 	number(&s.Instances, "instances", 100000, instanceServices, 1000000, "mode instances: instances to register")
+	number(&s.Changes, "changes", 0, 0, 100000, "modes apply*: changes to measure; 0 means 1000 for apply, 300 for apply-large, 200 for apply-kill and 10 for apply-git")
+	number(&s.Routes, "routes", 10000, routesPerService, 100000, "modes apply-large and apply-git: routes in the documents")
+	number(&s.Seed, "seed", 0, 0, math.MaxInt32, "mode apply-kill: seed of the victims and moments; 0 chooses one")
 	flags.StringVar(&s.Grayfed, "grayfed", "bin/grayfed", "the grayfed binary to measure")
 	flags.StringVar(&s.Output, "o", "table", "output format: table or json")
 	flags.BoolVar(&s.Keep, "keep", false, "keep the generated configurations and the logs, and print their folder")
@@ -138,6 +151,7 @@ func parseSettings(args []string, stderr io.Writer) (settings, error) {
 	if s.Connections == nil {
 		s.Connections = s.mode.connections
 	}
+	s.Changes = cmp.Or(s.Changes, s.mode.changes)
 	if s.Mode == "kill" {
 		s.Duration = cmp.Or(s.Duration, 10*time.Second)
 	}
@@ -173,6 +187,8 @@ func (s settings) neededPrograms() []string {
 	switch {
 	case s.mode.protocol.HTTP2:
 		return append(list, "h2load")
+	case s.Mode == "apply-git":
+		return append(list, "git")
 	case s.mode.connections != nil:
 		return append(list, "wrk")
 	}
