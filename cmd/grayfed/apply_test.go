@@ -71,7 +71,7 @@ func testApply(t *testing.T, o *operator) {
 	o.run("grayfed apply -f a.yaml", exitOK, "no differences")
 	o.run("grayfed diff -f a.yaml --exit-code", exitOK, "at generation 1", "no differences")
 
-	o.write("twins", "- { id: apply-1, path: /apply/x, upstream: 'http://x' }\n- { id: apply-2, path: /apply/x, upstream: 'http://x' }\n")
+	o.write("twins", "- { id: twins-1, path: /twins/x, upstream: 'http://x' }\n- { id: twins-2, path: /twins/x, upstream: 'http://x' }\n")
 	o.run("grayfed apply -w twins -f twins", exitOK, "warning: twins:2:9: ")
 	o.run("grayfed diff -w twins -f twins", exitOK, "no differences", "warning: twins:2:9: ")
 
