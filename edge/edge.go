@@ -69,6 +69,7 @@ type Edge struct {
 	forwarder  *forward.Forwarder
 	upstreams  *dns.Resolver
 	config     *reload.Reloader
+	routes     routeBuffer // only activate uses it
 	bundles    *bundle.Store
 	workspaces *workspace.Manager // nil if the documents are files
 	admin      *admin.Server

@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/config"
@@ -75,17 +76,33 @@ func (e *Edge) newForwarder(context.Context) (err error) {
 	return err
 }
 
+// routeBuffer converts routes for the gateway, which does not keep the result. With documents in
+// etcd, most routes are the same from one set to the next, and are not converted again.
+type routeBuffer struct {
+	from   *config.Documents
+	routes []gateway.Route
+}
+
 // gatewayConfig returns the part of the documents that the gateway needs.
-func gatewayConfig(docs *config.Documents) gateway.Config {
+func gatewayConfig(docs *config.Documents, buffer *routeBuffer) gateway.Config {
+	var known []*config.Route
+	if buffer.from != nil && buffer.from.SameSecrets(docs) {
+		known = buffer.from.Routes
+	}
 	c := gateway.Config{
-		Routes: make([]gateway.Route, len(docs.Routes)), Table: docs.Table,
+		Routes: slices.Grow(buffer.routes, max(0, len(docs.Routes)-len(buffer.routes)))[:len(docs.Routes)], Table: docs.Table,
 		Services: docs.Services, Releases: docs.Releases, Policies: make(map[string]policy.Service),
 	}
 	for i, r := range docs.Routes {
-		c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r)}
-		if r.Upstream.Kind == config.UpstreamDNS { // it has no Service document
-			c.Policies[r.Service] = docs.Policy(r.Service).Service
+		if i >= len(known) || known[i] != r {
+			c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r)}
 		}
+	}
+	if docs.Files == nil {
+		*buffer = routeBuffer{docs, c.Routes}
+	}
+	for _, r := range docs.URLRoutes { // their upstreams have no Service document
+		c.Policies[r.Service] = docs.Policy(r.Service).Service
 	}
 	for name, p := range docs.Policies {
 		c.Policies[name] = p.Service

@@ -18,7 +18,7 @@ func TestPoliciesReachTheGateway(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := gatewayConfig(docs)
+	c := gatewayConfig(docs, new(routeBuffer))
 	steady, _ := breaker.Profile("steady")
 	for name, want := range map[string]policy.Service{
 		"users": {

@@ -22,7 +22,7 @@ func (e *Edge) loadDocuments(context.Context) (err error) {
 
 // activate passes documents to the components that use them.
 func (e *Edge) activate(docs *config.Documents) error {
-	if err := e.gateway.SetConfig(gatewayConfig(docs)); err != nil {
+	if err := e.gateway.SetConfig(gatewayConfig(docs, &e.routes)); err != nil {
 		return err
 	}
 	// Nothing below can fail.
@@ -89,10 +89,8 @@ func (e *Edge) reloadGossipKeys() {
 // upstreamsOf lists the upstreams that are URLs.
 func upstreamsOf(docs *config.Documents) []dns.Upstream {
 	var all []dns.Upstream
-	for n := range docs.Routes {
-		if u := docs.Routes[n].Upstream; u.Kind == config.UpstreamDNS {
-			all = append(all, dns.Upstream{Host: u.Host, Port: u.Port, Protocol: u.Protocol})
-		}
+	for _, r := range docs.URLRoutes {
+		all = append(all, dns.Upstream{Host: r.Upstream.Host, Port: r.Upstream.Port, Protocol: r.Upstream.Protocol})
 	}
 	return all
 }

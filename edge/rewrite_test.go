@@ -25,7 +25,7 @@ func TestRewritesReachGatewayAndAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := gatewayConfig(docs)
+	c := gatewayConfig(docs, new(routeBuffer))
 	for n, want := range []rewrite.Host{rewrite.HostKeep, "users.test", rewrite.HostUpstream} {
 		var got rewrite.Rule
 		for _, f := range c.Routes[n].Filters {

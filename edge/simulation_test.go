@@ -26,7 +26,7 @@ func simulated(t *testing.T) simulation.Grayfed {
 		t.Fatal(err)
 	}
 	return simulation.Grayfed{
-		Config: gatewayConfig(docs), Health: e.healthOptions(nil),
+		Config: gatewayConfig(docs, new(routeBuffer)), Health: e.healthOptions(nil),
 		PanicThreshold: p.Health.PanicThreshold, DrainTimeout: p.Shutdown.DrainTimeout,
 		ConnectTimeout: p.Upstream.ConnectTimeout, MaxConnections: p.Upstream.MaxConnections,
 		RecordTTL: gossipTiming(p.Gossip).RecordTTL(),

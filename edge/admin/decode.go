@@ -22,6 +22,22 @@ import (
 func (s *Server) readBody(r *request) ([]byte, error) { return s.readBodyOf(r, api.MaxBody) }
 
 func (s *Server) readBodyOf(r *request, limit int64) ([]byte, error) {
+	data, err := s.readBytes(r, limit)
+	if err != nil || data == nil {
+		return nil, err
+	}
+	kind, parameters, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	charset := parameters["charset"]
+	if err != nil || kind != api.ContentTypeJSON || charset != "" && !strings.EqualFold(charset, "utf-8") || r.Header.Get("Content-Encoding") != "" {
+		r.response.header.Set("Accept", api.ContentTypeJSON)
+		return nil, plainProblem(http.StatusUnsupportedMediaType, "found Content-Type "+federation.Quote(r.Header.Get("Content-Type"))+
+			" and Content-Encoding "+federation.Quote(r.Header.Get("Content-Encoding"))+", allowed application/json without encoding")
+	}
+	return data, nil
+}
+
+// readBytes returns a body of any type, or nil if it is empty.
+func (s *Server) readBytes(r *request, limit int64) ([]byte, error) {
 	body, ok := r.Body.(*bodyReader)
 	if !ok {
 		return nil, nil
@@ -42,13 +58,6 @@ func (s *Server) readBodyOf(r *request, limit int64) ([]byte, error) {
 		return nil, tooLarge
 	case len(data) == 0:
 		return nil, nil
-	}
-	kind, parameters, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	charset := parameters["charset"]
-	if err != nil || kind != api.ContentTypeJSON || charset != "" && !strings.EqualFold(charset, "utf-8") || r.Header.Get("Content-Encoding") != "" {
-		r.response.header.Set("Accept", api.ContentTypeJSON)
-		return nil, plainProblem(http.StatusUnsupportedMediaType, "found Content-Type "+federation.Quote(r.Header.Get("Content-Type"))+
-			" and Content-Encoding "+federation.Quote(r.Header.Get("Content-Encoding"))+", allowed application/json without encoding")
 	}
 	return data, nil
 }

@@ -1,15 +1,12 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/api"
@@ -100,39 +97,11 @@ func (s *Server) propose(m *workspace.Manager, r *request, action api.Action) (*
 			return nil, r.Context().Err()
 		}
 	}
-	var proposal api.Proposal
-	if err := s.decodeBody(r, api.MaxProposal, &proposal); err != nil {
+	proposal, err := s.readProposal(r)
+	if err != nil {
 		return nil, err
 	}
-	return m.Propose(r.Context(), r.vars["workspace"], action, &proposal, r.actor)
-}
-
-// decodeBody decodes a body with nested values, and rejects unknown members. It may be empty.
-func (s *Server) decodeBody(r *request, limit int64, into any) error {
-	data, err := s.readBodyOf(r, limit)
-	if err != nil || data == nil {
-		return err
-	}
-	if err := json.Unmarshal(data, new(json.RawMessage)); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			return badBody(position(data, syntax.Offset) + ": " + syntax.Error())
-		}
-		return badBody(err.Error())
-	}
-	// The message does not quote the body, which may be a secret.
-	if bytes.TrimSpace(data)[0] != '{' {
-		return badBody("found another JSON value, allowed a JSON object")
-	}
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.DisallowUnknownFields()
-	err = decoder.Decode(into)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		kind, _, _ := strings.Cut(wrong.Value, " ")
-		return badBody(fmt.Sprintf("%s: found a JSON %s, allowed the type that /openapi.json describes", position(data, wrong.Offset), kind))
-	} else if err != nil {
-		return badBody(fmt.Sprintf("%.200s", strings.TrimPrefix(err.Error(), "json: ")))
-	}
-	return nil
+	return m.Propose(r.Context(), r.vars["workspace"], action, proposal, r.actor)
 }
 
 // patience returns the query parameter wait.

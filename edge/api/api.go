@@ -21,6 +21,7 @@ const (
 // Media types: of bodies both ways, of errors (RFC 9457), of GET /v1/events.
 const (
 	ContentTypeJSON    = "application/json"
+	ContentTypeForm    = "multipart/form-data" // of proposals with files
 	ContentTypeProblem = "application/problem+json"
 	ContentTypeEvents  = "text/event-stream"
 )

@@ -230,8 +230,15 @@ func call[T any](ctx context.Context, c *Client, method, path string, body any, 
 // do sends a request and returns the body of a successful response.
 func (c *Client) do(ctx context.Context, method, path string, body any, o WriteOptions) ([]byte, error) {
 	var content io.Reader
+	contentType := ContentTypeJSON
 	if body != nil {
-		data, err := json.Marshal(body)
+		var data []byte
+		var err error
+		if p, ok := body.(Proposal); ok && p.Files != nil {
+			data, contentType, err = p.form()
+		} else {
+			data, err = json.Marshal(body)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s %s%s: encode the body: %w", method, c.opts.URL, path, err)
 		}
@@ -244,7 +251,7 @@ func (c *Client) do(ctx context.Context, method, path string, body any, o WriteO
 		return nil, err
 	}
 	if body != nil {
-		request.Header.Set("Content-Type", ContentTypeJSON)
+		request.Header.Set("Content-Type", contentType)
 	}
 	if o.IfMatch != 0 {
 		request.Header.Set("If-Match", `"`+strconv.FormatInt(o.IfMatch, 10)+`"`)

@@ -1,8 +1,14 @@
 package api
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"io"
+	"mime"
+	"mime/multipart"
 	"net/http"
+	"net/textproto"
 	"net/url"
 	"strconv"
 	"time"
@@ -40,6 +46,27 @@ type Proposal struct {
 	Requests []ExplainRequest `json:"requests,omitempty"`
 	federation.Origin
 	federation.Rollout
+}
+
+// form encodes the proposal as a form, which is much faster to write and read than files in JSON.
+func (p Proposal) form() (data []byte, contentType string, err error) {
+	files, size := p.Files, 0
+	for _, f := range files {
+		size += len(f.Content) + len(f.Name) + 200
+	}
+	body := bytes.NewBuffer(make([]byte, 0, size+4096))
+	form := multipart.NewWriter(body) // writes to a buffer do not fail
+	p.Files = nil
+	field, _ := form.CreateFormField("proposal")
+	err = json.NewEncoder(field).Encode(p)
+	for _, f := range files {
+		part, _ := form.CreatePart(textproto.MIMEHeader{
+			"Content-Disposition": {mime.FormatMediaType("form-data", map[string]string{"name": "file", "filename": f.Name})},
+		})
+		_, _ = io.WriteString(part, f.Content)
+	}
+	_ = form.Close()
+	return body.Bytes(), form.FormDataContentType(), err
 }
 
 // File is a file with documents.

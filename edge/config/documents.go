@@ -35,6 +35,7 @@ func allKinds() []Kind { return []Kind{KindService, KindRelease, KindRoute, Kind
 type Documents struct {
 	Routes       []*Route                 // sorted by id
 	Table        *route.Table             // of Routes, with the same indexes
+	URLRoutes    []*Route                 // those of Routes whose upstream is a URL, in any order
 	Services     []*federation.Service    // sorted by name
 	Releases     []*federation.Release    // sorted by name
 	Certificates []*Certificate           // sorted by name
@@ -53,7 +54,9 @@ type Documents struct {
 	StaleSecrets Problems
 
 	byRef       map[Ref]*decoded
-	sources     []source // of Merge, in the order of linking
+	compiled    []*route.Compiled // of Routes
+	sources     []source          // the argument of Merge
+	links       *links            // of Merge
 	secretUsers []*decoded
 	resolved    map[secretUser]*resolved
 }
@@ -83,26 +86,34 @@ func parseDocuments(files []File, warnings []Problem) (*Documents, error) {
 // decodes the spec, and links the result with the other documents.
 type setBuilder struct {
 	mode
-	onRead        func(*draft) // optional; called after each spec
-	previousTable *route.Table // optional; makes the new table faster to build
+	onRead func(*draft) // optional; called after each spec
 
-	set       Documents
-	problems  Problems
-	warnings  Problems
-	pending   map[Kind][]*draft
+	set      Documents
+	problems Problems
+	warnings Problems
+	pending  map[Kind][]*draft
+	count    int // of documents, including unreadable ones
+	links
+}
+
+// links is what documents are checked against when they are added to a set.
+type links struct {
 	digest    federation.Fingerprint
-	count     int // of documents, including unreadable ones
 	services  map[string]*service
 	protocols map[string]federation.Protocol      // of URL upstreams, by host:port
 	matchers  map[federation.Fingerprint]*decoded // routes, by what they match
+	shadowed  map[federation.Fingerprint]bool     // the keys of matchers that several routes have
 	covering  map[string][]*federation.Release    // releases, by service
 	hosts     map[string][]certifiedHost          // by what follows the first label
 }
 
 func newSetBuilder(m mode, size int) *setBuilder {
 	return &setBuilder{
-		mode: m, pending: map[Kind][]*draft{}, services: map[string]*service{}, protocols: map[string]federation.Protocol{},
-		matchers: make(map[federation.Fingerprint]*decoded, size), covering: map[string][]*federation.Release{}, hosts: map[string][]certifiedHost{},
+		mode: m, pending: map[Kind][]*draft{},
+		links: links{
+			services: map[string]*service{}, protocols: map[string]federation.Protocol{}, matchers: make(map[federation.Fingerprint]*decoded, size),
+			shadowed: map[federation.Fingerprint]bool{}, covering: map[string][]*federation.Release{}, hosts: map[string][]certifiedHost{},
+		},
 		set: Documents{Policies: map[string]ServicePolicy{}, Digests: map[string]federation.Fingerprint{}, byRef: make(map[Ref]*decoded, size)},
 	}
 }
@@ -152,25 +163,33 @@ func (b *setBuilder) build(files []File) (*Documents, error) {
 		}
 	}
 	b.set.Files = slices.SortedFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Name, b.Name) })
-	return b.finish()
+	return b.finish(nil)
 }
 
 // finish returns the set after all documents have been linked.
-func (b *setBuilder) finish() (*Documents, error) {
+func (b *setBuilder) finish(previous *route.Table) (*Documents, error) {
 	if err := b.problems.sorted(); err != nil {
 		return nil, err
 	}
-	d := b.set
+	d := &b.set
 	slices.SortFunc(d.Routes, func(a, b *Route) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(d.Services, func(a, b *federation.Service) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(d.Releases, func(a, b *federation.Release) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(d.Certificates, func(a, b *Certificate) int { return cmp.Compare(a.Name, b.Name) })
-	compiled := make([]*route.Compiled, len(d.Routes))
+	d.compiled = make([]*route.Compiled, len(d.Routes))
 	for i, r := range d.Routes {
-		compiled[i] = r.compiled
+		d.compiled[i] = r.compiled
 	}
-	var err error
-	if d.Table, err = route.NewCompiledTable(compiled, b.previousTable); err != nil {
+	return b.seal(previous)
+}
+
+// seal builds the route table of a sorted set. A previous table makes that faster.
+func (b *setBuilder) seal(previous *route.Table) (_ *Documents, err error) {
+	d := b.set
+	if d.sources != nil {
+		d.links = new(b.links)
+	}
+	if d.Table, err = route.NewCompiledTable(d.compiled, previous); err != nil {
 		return nil, Problems{{Found: "routes that do not fit into one table (" + err.Error() + ")", Allowed: "fewer"}}
 	}
 	slices.SortStableFunc(b.warnings, comparePositions)
@@ -191,7 +210,7 @@ func (b *setBuilder) addFile(file File) {
 			b.count++
 			if doc := readDraft(b.root(file.Name, field, n, &b.problems)); doc != nil {
 				b.pending[doc.Kind] = append(b.pending[doc.Kind], doc)
-				b.claimName(doc.decoded)
+				b.claimName(doc.decoded, nil)
 			}
 		}
 	}
@@ -235,11 +254,15 @@ func readDraft(root *key) *draft {
 	return doc
 }
 
-// claimName rejects a document whose kind and name another one has.
-func (b *setBuilder) claimName(doc *decoded) {
+// claimName rejects a document whose kind and name another one has. Between two workspaces, the one
+// that had the name in previous keeps it.
+func (b *setBuilder) claimName(doc *decoded, previous *Documents) {
 	first := b.set.byRef[doc.Ref]
 	switch {
 	case first != nil && first.workspace != doc.workspace:
+		if had := cmp.Or(previous, &Documents{}).byRef[doc.Ref]; had != nil && had.workspace == doc.workspace {
+			first, doc = doc, first
+		}
 		b.problems.add(doc.name.problem(fmt.Sprintf("%s %s, which workspace %s has", doc.Kind, federation.Quote(doc.Name), first.workspace),
 			"another name: names are unique across workspaces"))
 	case first != nil:

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,38 +26,21 @@ type Document struct {
 }
 
 // Merge returns the documents of several workspaces as one set. It checks what [ParseDocuments]
-// checks, and that no workspace takes the names, services or requests of another. Of two
-// documents with the same name, the later one is rejected. The error is a [Problems].
+// checks, and that no workspace takes the names, services or requests of another. The error is
+// a [Problems].
 //
 // previous may be an earlier result. Only the documents that differ from it are decoded.
 func Merge(documents []Document, previous *Documents) (*Documents, error) {
-	b := newSetBuilder(mode{}, len(documents))
-	b.set.sources = make([]source, 0, len(documents))
-	var reusable reuser
-	if previous != nil {
-		reusable, b.previousTable = reuser{previous.sources, previous.byRef}, previous.Table
-		b.set.Routes = slices.Grow(b.set.Routes, len(previous.Routes))
+	previous = cmp.Or(previous, &Documents{})
+	if set := previous.replaceRoutes(documents); set != nil {
+		return set, nil
 	}
-	var newRoutes []*decoded
+	b := newSetBuilder(mode{}, len(documents))
+	b.set.sources = make([]source, len(documents))
 	for _, kind := range allKinds() {
 		for i := range documents {
-			d := &documents[i]
-			if d.Kind != kind {
-				continue
-			}
-			b.count++
-			if doc := reusable.find(d); doc != nil && b.isCurrent(doc, d) {
-				b.claimName(doc)
-				b.link(doc)
-				b.set.sources = append(b.set.sources, source{d.Ref, d.Text, doc})
-			} else if doc := b.parse(d); doc != nil {
-				b.claimName(doc.decoded)
-				b.readSpec(doc)
-				b.link(doc.decoded)
-				b.set.sources = append(b.set.sources, source{d.Ref, d.Text, doc.decoded})
-				if doc.route != nil {
-					newRoutes = append(newRoutes, doc.decoded)
-				}
+			if documents[i].Kind == kind {
+				b.set.sources[i] = b.add(&documents[i], previous)
 			}
 		}
 	}
@@ -65,9 +49,9 @@ func Merge(documents []Document, previous *Documents) (*Documents, error) {
 			b.problems.add(Problem{File: d.storedName(), Found: "kind " + federation.Quote(string(d.Kind)), Allowed: "the kinds that this version knows"})
 		}
 	}
-	set, err := b.finish()
-	if err == nil && len(set.Digests) > 1 {
-		err = set.checkClaims(newRoutes)
+	set, err := b.finish(previous.Table)
+	if err == nil {
+		err = set.checkClaims(set.sources, previous)
 	}
 	if err != nil {
 		return nil, err
@@ -75,9 +59,25 @@ func Merge(documents []Document, previous *Documents) (*Documents, error) {
 	return set, nil
 }
 
-// isCurrent reports whether decoding d would give doc again, which has the same text.
+// add links a document, and decodes it unless previous has it already.
+func (b *setBuilder) add(d *Document, previous *Documents) source {
+	b.count++
+	s := source{d.Ref, d.Workspace, d.Text, previous.byRef[d.Ref]}
+	if s.doc != nil && b.isCurrent(s.doc, d) {
+		b.claimName(s.doc, previous)
+		b.link(s.doc)
+	} else if doc := b.parse(d); doc != nil {
+		s.doc = doc.decoded
+		b.claimName(s.doc, previous)
+		b.readSpec(doc)
+		b.link(s.doc)
+	}
+	return s
+}
+
+// isCurrent reports whether decoding d would give doc again.
 func (b *setBuilder) isCurrent(doc *decoded, d *Document) bool {
-	return doc.workspace == d.Workspace && !slices.ContainsFunc(doc.lookups, func(l lookup) bool {
+	return doc.text == d.Text && doc.workspace == d.Workspace && !slices.ContainsFunc(doc.lookups, func(l lookup) bool {
 		now := b.services[l.name]
 		return now != l.found && (now == nil || l.found == nil || now.contract != l.found.contract)
 	})
@@ -127,13 +127,17 @@ func (o *object) sharedWith(into *workspaces) *key {
 	return k
 }
 
-// checkClaims rejects routes that take requests from a route of another workspace, or lose
+// checkClaims rejects the new routes among sources that take requests from a route of another workspace, or lose
 // requests to one, unless the losing route allows it. A route without host and path allows it
 // always, because it exists for the requests that no other route wants.
-func (d *Documents) checkClaims(routes []*decoded) error {
+func (d *Documents) checkClaims(sources []source, previous *Documents) error {
 	var problems Problems
-	for _, doc := range slices.Backward(routes) {
+	for n := 0; len(d.Digests) > 1 && n < len(sources); n++ {
+		doc := sources[n].doc
 		r := doc.route
+		if r == nil || previous.byRef[doc.Ref] == doc {
+			continue
+		}
 		for i := range d.Table.Overlapping(r.compiled) {
 			other := d.Routes[i]
 			winner, loser := r, other

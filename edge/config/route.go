@@ -92,7 +92,7 @@ func (b *setBuilder) linkRoute(doc *decoded) {
 		if cmp.Or(b.protocols[r.Service], u.Protocol) != u.Protocol {
 			b.problems.add(r.upstream.problem(federation.Quote(u.Text), "the scheme that other routes use for this host and port"))
 		}
-		b.protocols[r.Service] = u.Protocol
+		b.protocols[r.Service], b.set.URLRoutes = u.Protocol, append(b.set.URLRoutes, r)
 	}
 	b.warnIfShadowed(doc)
 	b.set.Routes = append(b.set.Routes, r)
@@ -147,6 +147,7 @@ func (b *setBuilder) warnIfShadowed(doc *decoded) {
 	}
 	b.matchers[doc.route.matchers] = winner
 	if hidden != winner {
+		b.shadowed[doc.route.matchers] = true
 		b.warnings.add(hidden.name.problem(fmt.Sprintf("a route that never matches: %s (%s) matches the same requests",
 			federation.Quote(winner.Name), winner.name.location()), "another priority or other matchers"))
 	}

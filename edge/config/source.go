@@ -2,14 +2,11 @@ package config
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"reflect"
 	"slices"
 	"sync"
 	"time"
-	"unicode/utf16"
-	"unicode/utf8"
 )
 
 // DefaultPollInterval is how often a [PathSource] checks for changes.
@@ -197,35 +194,20 @@ func readStable(path string) (files []File, warnings, problems Problems) {
 	return nil, nil, Problems{{File: path, Found: "files that keep changing", Allowed: "files that stay the same while they are read"}}
 }
 
-// ReadFiles reads files and folders as [PathSource] does, without parsing them. Files in UTF-16
-// are converted to UTF-8. The warnings are about subfolders, and the error is a [Problems].
+// ReadFiles reads files and folders as [PathSource] does, without parsing them. The warnings
+// are about subfolders, and the error is a [Problems].
 func ReadFiles(paths []string) (all []File, warnings []Problem, err error) {
 	var problems Problems
+	read := make(map[string]bool)
 	for _, path := range paths {
 		files, subfolders, unreadable := readStable(path)
 		problems.add(unreadable...)
 		warnings = append(warnings, subfolders...)
 		for _, file := range files {
-			if file.Data = fromUTF16(file.Data); !utf8.Valid(file.Data) {
-				problems.add(Problem{File: file.Name, Found: "text that is not UTF-8", Allowed: "UTF-8 or UTF-16"})
-			}
-			if !slices.ContainsFunc(all, func(f File) bool { return f.Name == file.Name }) {
-				all = append(all, file)
+			if !read[file.Name] {
+				all, read[file.Name] = append(all, file), true
 			}
 		}
 	}
 	return all, warnings, problems.sorted()
-}
-
-// fromUTF16 converts data that begins with a byte order mark of UTF-16, as PowerShell writes it.
-func fromUTF16(data []byte) []byte {
-	order := map[string]binary.ByteOrder{"\xff\xfe": binary.LittleEndian, "\xfe\xff": binary.BigEndian}[string(data[:min(2, len(data))])]
-	if order == nil || len(data)%2 != 0 {
-		return data
-	}
-	var units []uint16
-	for pair := range slices.Chunk(data[2:], 2) {
-		units = append(units, order.Uint16(pair))
-	}
-	return []byte(string(utf16.Decode(units)))
 }

@@ -69,7 +69,8 @@ func (s seriesSet) of(subset string) *observe.RequestSeries {
 }
 
 // SetConfig replaces routes, services and releases together, for all later requests. After
-// an error nothing has changed. The caller must not modify c afterwards.
+// an error nothing has changed. The caller may reuse the array of c.Routes, and must not modify
+// anything else of c afterwards.
 func (g *Gateway) SetConfig(c Config) error {
 	g.configMu.Lock()
 	defer g.configMu.Unlock()

@@ -159,7 +159,7 @@ func (m *Manager) reconcile(ctx context.Context, reread []string) error {
 	})
 	m.activating.Store(true)
 	if len(reread) > 0 { // the target may run other documents, and every candidate may be rejected
-		_ = m.activate(next, nil) // they were valid before
+		_ = m.activate(next) // they were valid before
 	}
 	m.activateCandidates(next, candidates)
 	m.setState(old, next)
@@ -214,14 +214,13 @@ func (m *Manager) activateCandidates(s *state, candidates []candidate) {
 	try := func(candidates ...candidate) error {
 		attempt := *s
 		attempt.workspaces, attempt.applied = maps.Clone(s.workspaces), m.opts.Now().UTC()
-		var last []string
 		for _, c := range candidates {
 			w := *s.workspaces[c.name]
 			w.Pointer, w.Bundle = w.seen.Pointer.Generation, c.bundle
 			w.Generation, _ = w.Pointer.ActiveIn(m.zone)
-			attempt.workspaces[c.name], last = &w, append(last, c.name)
+			attempt.workspaces[c.name] = &w
 		}
-		err := m.activate(&attempt, last)
+		err := m.activate(&attempt)
 		if err == nil {
 			*s = attempt
 		}
@@ -250,12 +249,10 @@ func (m *Manager) activateCandidates(s *state, candidates []candidate) {
 	}
 }
 
-// activate merges the bundles of s into s.documents, and passes them to the target. In a conflict,
-// the workspaces in last are blamed.
-func (m *Manager) activate(s *state, last []string) error {
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.workspaces)), func(name string) bool { return slices.Contains(last, name) })
+// activate merges the bundles of s into s.documents, and passes them to the target.
+func (m *Manager) activate(s *state) error {
 	var all []config.Document
-	for _, name := range append(names, last...) {
+	for _, name := range slices.Sorted(maps.Keys(s.workspaces)) {
 		all = appendDocuments(all, name, s.workspaces[name].Bundle)
 	}
 	merged, err := config.Merge(all, s.documents)

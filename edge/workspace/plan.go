@@ -137,11 +137,11 @@ func (p *planner) check(ctx context.Context, secrets *state) error {
 	p.before = p.running.documents
 	if !asRunning || p.current != p.running.workspace(p.workspace).Bundle {
 		// If the current bundle is invalid here, the change is described against what the edge runs.
-		if merged, err := config.Merge(slices.Concat(others, p.older), p.before); err == nil {
+		if merged, err := config.Merge(p.among(others, p.older), p.before); err == nil {
 			p.before = merged
 		}
 	}
-	after, err := config.Merge(append(others, p.newer...), cmp.Or(p.after, p.before))
+	after, err := config.Merge(p.among(others, p.newer), cmp.Or(p.after, p.before))
 	if err != nil {
 		return err
 	}
@@ -161,12 +161,22 @@ func (p *planner) check(ctx context.Context, secrets *state) error {
 				}
 				return newest(g)
 			}); err == nil {
-				_, err = config.Merge(append(others, p.newer...), after)
+				_, err = config.Merge(p.among(others, p.newer), after)
 			}
 			return err
 		}
 	}
 	return nil
+}
+
+// among inserts the workspace's documents where the edge has them, so that Merge finds the rest in
+// its previous order.
+func (p *planner) among(others, own []config.Document) []config.Document {
+	if len(others) == 0 {
+		return own
+	}
+	n, _ := slices.BinarySearchFunc(others, p.workspace, func(d config.Document, name string) int { return cmp.Compare(d.Workspace, name) })
+	return slices.Concat(others[:n], own, others[n:])
 }
 
 // otherDocuments returns the documents of the other workspaces, and whether they are the ones that

@@ -143,7 +143,7 @@ func (m *Manager) startState() (*state, error) {
 	for name, local := range last.Workspaces {
 		s.workspaces[name] = &status{Local: local}
 	}
-	return s, m.activate(s, nil)
+	return s, m.activate(s)
 }
 
 // Ready returns a channel that is closed when the edge has documents to serve: those in etcd or,
