@@ -10,7 +10,6 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
-	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/consistency"
 )
 
@@ -166,6 +165,10 @@ func TestEtcdGoesBackwards(t *testing.T) {
 				expectProblem(t, fresh.api.Ready(t.Context()), api.ProblemNotReady, "grayfed resolve")
 			}
 
+			preview, err := propose(t, at.api, "shop", api.ActionDiff, api.Proposal{Use: test.use})
+			if must(t, err); preview.Progress != nil || (len(preview.Plan.Differences) == 1) != (test.use == "etcd") {
+				t.Errorf("a dry run: %s", toJSON(preview))
+			}
 			if done := at.change("shop", api.ActionResolve, api.Proposal{Use: test.use}); done.Number != 4 {
 				t.Errorf("got generation %d, want the first number that no edge has seen", done.Number)
 			}
@@ -196,7 +199,7 @@ func fromFolder(text string) func(*fleet, *config.Bootstrap) {
 }
 
 func TestMoveFromFilesToEtcd(t *testing.T) {
-	f := startFleet(t, 2, fromFolder("file"))
+	f := startFleet(t, 2, fromFolder("${secret:token}"))
 	f.edges[0].refuses("shop", api.ActionApply, proposal(f.route("a", "etcd")), api.ProblemFolder, "documents: etcd")
 	var stops []func() map[string]int
 	for n, p := range f.settings {
@@ -207,13 +210,16 @@ func TestMoveFromFilesToEtcd(t *testing.T) {
 	}
 	f.awaitMembers(2)
 	at := f.edges[0]
-	if outcome, err := propose(t, at.api, "shop", api.ActionDiff, proposal(f.route("a", "etcd"))); err != nil || !strings.Contains(toJSON(outcome.Plan.Warnings), "Route/b only in the files") {
-		t.Errorf("diff: %v, %s", err, toJSON(outcome))
-	}
-	at.writeSecretFile("shop/token", "etcd") // the other edge rejects the first apply
-	at.ends("shop", at.begin("shop", api.ActionApply, proposal(f.route("a", "${secret:token}"))), federation.GenerationReverted, "rejected")
-	f.await("b", "file")
-	at.apply("shop", f.route("a", "etcd"))
+	fresh := f.nextSettings() // it has never read files
+	fresh.Secrets.Folder = f.settings[0].Secrets.Folder
+	f.edges = append(f.edges, start(t, fresh))
+	f.awaitMembers(3)
+	f.expect("a", "file")
+	at.apply(api.DefaultWorkspace, f.route("a", "etcd"))
+	f.expect("b", "one")
+	at.change(api.DefaultWorkspace, api.ActionRollback, api.Proposal{})
+	f.expect("a", "file")
+	at.apply(api.DefaultWorkspace, f.route("a", "etcd"))
 	f.expect("a", "etcd")
 	for _, stop := range stops {
 		seen := stop()

@@ -16,8 +16,10 @@ func (e *Edge) loadWorkspaces(context.Context) (err error) {
 	}
 	e.workspaces, err = workspace.New(workspace.Options{
 		Bootstrap: e.bootstrap, Store: e.bundles, Target: e.config, Edges: e.workspaceEdges,
-		KnowsEdges: func() bool { return e.registry.Status().Synced },
-		Traffic:    e.requestMetrics.Traffic, Analysis: workspace.ShareComparison{},
+		Instances:     func() *federation.Snapshot { return e.catalog.Snapshot() },
+		LastGoodFiles: e.config.LastGoodFiles,
+		KnowsEdges:    func() bool { return e.registry.Status().Synced },
+		Traffic:       e.requestMetrics.Traffic, Analysis: workspace.ShareComparison{},
 		Publish: e.publish, OnChange: func() { wait.Wake(e.announceNow) },
 		Now: e.now, Log: e.log, Changes: e.logs.Unlimited, Registerer: e.metrics,
 	})

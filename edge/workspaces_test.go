@@ -280,6 +280,27 @@ func TestTrialOfAZoneThatLosesEtcdIsReverted(t *testing.T) {
 	f.await("a", notFound)
 }
 
+// No edge can report while etcd is down, so the zone's silence is no reason to revert.
+func TestTrialSurvivesAnOutageOfEtcd(t *testing.T) {
+	f := startFleet(t, 2)
+	at, p := f.edges[0], trialOf(f.route("a", "one"), 2*time.Second)
+	p.Timeout = federation.Duration(2 * time.Second)
+	number := at.begin("shop", api.ActionApply, p)
+	overdue := time.Now().Add(6 * time.Second)
+	eventually(t, "the zone runs the trial", func() error {
+		if got := at.answer("a"); got != "one" {
+			return fmt.Errorf("got %s", got)
+		}
+		return nil
+	})
+	f.cables[0].cut()
+	f.cables[1].cut()
+	<-time.After(time.Until(overdue)) // the length of the outage
+	f.reconnect(0)
+	f.reconnect(1)
+	at.ends("shop", number, federation.GenerationApplied, "zone az1 ran it")
+}
+
 // A starting edge has the pointers before it knows the other edges, if the registry is large.
 func TestTrialSurvivesARestartInAnotherZone(t *testing.T) {
 	f := startFleet(t, 2)
@@ -292,4 +313,22 @@ func TestTrialSurvivesARestartInAnotherZone(t *testing.T) {
 	f.awaitStatus("shop", api.EdgeCurrent, "")
 	f.edges[0].begin("shop", api.ActionRollback, api.Proposal{})
 	f.edges[0].ends("shop", number, federation.GenerationReverted, "rolled back")
+}
+
+func TestBaselineWithoutInstancesIsWarnedOf(t *testing.T) {
+	at := startFleet(t, 1).edges[0]
+	at.instance("u1", "v1")
+	for _, c := range []struct {
+		version  string
+		warnings int
+	}{{"v11", 1}, {"v1", 0}} {
+		text := "apiVersion: grayfed/v1\nkind: Service\nmetadata: { name: users }\nspec: { baseline: { version: " + c.version + " } }\n"
+		eventually(t, "the warnings for "+c.version, func() error {
+			outcome, err := propose(t, at.api, "shop", api.ActionDiff, proposal(text))
+			if err == nil && len(outcome.Plan.Warnings) != c.warnings {
+				err = fmt.Errorf("got %s", toJSON(outcome))
+			}
+			return err
+		})
+	}
 }

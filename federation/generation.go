@@ -17,7 +17,7 @@ type Generation struct {
 	Previous       int64  `json:"previous_generation"`
 	PreviousBundle string `json:"previous_bundle"`
 
-	// Action is "apply", "rollback to 7", "resolve with edges" or "resolve with etcd".
+	// Action is "apply", "rollback to 7", "resolve with edges", "resolve with etcd" or "import".
 	Action string `json:"action"`
 	Origin
 	// Client is the address and token that the change came from, and Edge the edge that wrote it.
@@ -107,6 +107,8 @@ type Traffic struct {
 	Requests     uint64 `json:"requests"`
 	ClientErrors uint64 `json:"client_errors"` // 4xx
 	ServerErrors uint64 `json:"server_errors"` // 5xx
+	// Unrouted counts the requests that matched no route. The other fields leave them out.
+	Unrouted uint64 `json:"unrouted"`
 	// Slower counts the requests that took longer than each of [LatencyBounds].
 	Slower [len(LatencyBounds)]uint64 `json:"slower"`
 }
@@ -136,6 +138,7 @@ func (t Traffic) Since(earlier Traffic) Traffic {
 
 func (t Traffic) combine(other Traffic, f func(a, b uint64) uint64) Traffic {
 	t.Requests, t.ClientErrors, t.ServerErrors = f(t.Requests, other.Requests), f(t.ClientErrors, other.ClientErrors), f(t.ServerErrors, other.ServerErrors)
+	t.Unrouted = f(t.Unrouted, other.Unrouted)
 	for i := range t.Slower {
 		t.Slower[i] = f(t.Slower[i], other.Slower[i])
 	}

@@ -93,7 +93,7 @@ A rollback is kept even if some edges do not confirm it in time.
 }
 
 func newResolveCommand() *cobra.Command {
-	c := &change{action: api.ActionResolve, yes: true}
+	c := &change{action: api.ActionResolve}
 	command := &cobra.Command{
 		Use:   "resolve --use edges|etcd",
 		Short: "Decide between the edges and etcd after a restore",
@@ -105,7 +105,7 @@ grayfed get workspaces shows that. This command ends it with a new generation:
   --use etcd    has all edges run what etcd has; their newer documents and secrets are lost
 
 ` + changeExitCodes,
-		Example: "  grayfed resolve --use edges\n  grayfed resolve --use etcd --workspace shop",
+		Example: "  grayfed resolve --use edges\n  grayfed resolve --use etcd --workspace shop --dry-run",
 		Args:    noArguments,
 		PreRunE: func(*cobra.Command, []string) error {
 			if c.Use != "edges" && c.Use != "etcd" {
@@ -116,7 +116,7 @@ grayfed get workspaces shows that. This command ends it with a new generation:
 	}
 	command.Flags().StringVar(&c.Use, "use", "", "whose documents and secrets to use: edges or etcd")
 	completeWords(command, "use", "edges", "etcd")
-	c.registerOrigin(command)
+	c.registerCommon(command)
 	return c.attachTo(command)
 }
 
@@ -140,7 +140,9 @@ func (c *change) registerFiles(command *cobra.Command) {
 	}
 }
 
-func (c *change) registerOrigin(command *cobra.Command) {
+func (c *change) registerCommon(command *cobra.Command) {
+	command.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the difference and change nothing")
+	command.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask")
 	command.Flags().StringVarP(&c.Message, "message", "m", "", "why, for the history")
 	command.Flags().StringVar(&c.Author, "author", "", "who, for the history (default: the author of the Git commit, else the user)")
 	complete(command, "message", cobra.NoFileCompletions)
@@ -148,10 +150,8 @@ func (c *change) registerOrigin(command *cobra.Command) {
 }
 
 func (c *change) registerRollout(command *cobra.Command) {
-	c.registerOrigin(command)
+	c.registerCommon(command)
 	flags := command.Flags()
-	flags.BoolVar(&c.dryRun, "dry-run", false, "show the difference and change nothing")
-	flags.BoolVarP(&c.yes, "yes", "y", false, "do not ask")
 	flags.StringVar(&c.Zone, "zone", "", "zone that runs the change first, as a trial")
 	flags.DurationVar((*time.Duration)(&c.For), "for", 2*time.Minute, "length of the trial")
 	flags.IntVar(&c.MinRequests, "min-requests", 0, "revert a trial whose zone got fewer requests than this")

@@ -136,6 +136,9 @@ func planText(plan *api.Plan, warnings []config.Problem) string {
 	} else {
 		fmt.Fprintf(&text, "workspace %s, at generation %d\n", plan.Workspace, plan.Generation)
 	}
+	if plan.Action != string(api.ActionApply) {
+		fmt.Fprintln(&text, plan.Action)
+	}
 	counts := make(map[string]int)
 	for n, d := range plan.Differences {
 		// Removals are never left out.

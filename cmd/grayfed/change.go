@@ -50,7 +50,7 @@ func (c *change) run(command *cobra.Command, client *api.Client) (*api.Outcome, 
 			return nil, err
 		}
 		c.say(command, "%s", planText(&outcome.Plan, c.warnings))
-		if c.dryRun || len(outcome.Plan.Differences) == 0 && !c.Rollback {
+		if c.dryRun || len(outcome.Plan.Differences) == 0 && c.action == api.ActionApply {
 			return outcome, nil
 		}
 		if !confirm(command) {

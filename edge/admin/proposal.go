@@ -32,7 +32,8 @@ func (s *Server) readProposal(r *request) (*api.Proposal, error) {
 		if err == io.EOF { //nolint:errorlint // a truncated form wraps io.EOF
 			p.Files = append(p.Files, files...)
 			return p, nil
-		} else if err == nil {
+		}
+		if err == nil {
 			_, err = content.ReadFrom(part)
 		}
 		if err == nil {

@@ -91,8 +91,10 @@ func newWorkspaceRig(t *testing.T) *workspaceRig {
 	}, "\n")), 0o600))
 	log := slog.New(slog.DiscardHandler)
 	manager, err := workspace.New(workspace.Options{
-		KnowsEdges: func() bool { return true },
-		Bootstrap:  b, Store: bundle.NewStore(client, "/test"), Target: r, Edges: r.edges,
+		Instances:     federation.NewCatalog(federation.CatalogOptions{}).Snapshot,
+		LastGoodFiles: func() (*config.LastGood, error) { return nil, os.ErrNotExist },
+		KnowsEdges:    func() bool { return true },
+		Bootstrap:     b, Store: bundle.NewStore(client, "/test"), Target: r, Edges: r.edges,
 		Traffic: func() map[string]federation.Traffic { return nil }, Analysis: workspace.ShareComparison{},
 		Publish: events.Publish, OnChange: func() {}, Now: time.Now, Log: log, Changes: log, Registerer: prometheus.NewRegistry(),
 	})

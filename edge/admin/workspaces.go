@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"time"
 
@@ -161,7 +160,6 @@ func (s *Server) getDocuments(r *request) (any, error) {
 		err = s.errFolder()
 	default:
 		documents, err = config.Split("", s.opts.Documents.Files(), nil)
-		slices.SortFunc(documents, func(a, b config.Document) int { return a.Compare(b.Ref) })
 	}
 	texts := api.DocumentTexts{Documents: make([]api.DocumentText, len(documents))}
 	for n, d := range documents {

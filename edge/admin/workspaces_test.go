@@ -250,6 +250,21 @@ func TestBadWorkspaceRequestsChangeNothing(t *testing.T) {
 	if got := r.send(http.MethodPost, shop+"/apply", good, "Authorization", "Bearer "+writeToken, "Content-Type", "text/plain"); got.StatusCode != http.StatusUnsupportedMediaType {
 		t.Errorf("a body of text: %s", got.Status)
 	}
+	const file = "--b\r\nContent-Disposition: form-data; name=file; filename=\"dir/a.yaml\"\r\n\r\n- { id: a, upstream: 'http://x' }\r\n"
+	field := func(name, value string) string {
+		return "--b\r\nContent-Disposition: form-data; name=" + name + "\r\n\r\n" + value + "\r\n--b--\r\n"
+	}
+	for says, form := range map[string]string{
+		"unexpected EOF": file, // with --prune, half a form would remove documents
+		"neither a file": file + field("prune", "true"),
+		"purge":          file + field("proposal", `{"purge":true}`),
+		"dir/a.yaml":     strings.Replace(file, "upstream", "upstrem", 1) + "--b--\r\n",
+	} {
+		got := r.send(http.MethodPost, shop+"/apply", form, "Authorization", "Bearer "+writeToken, "Content-Type", api.ContentTypeForm+"; boundary=b")
+		if got.StatusCode/100 != 4 || !strings.Contains(string(got.body), says) {
+			t.Errorf("a form: %s %s, want %q", got.Status, got.body, says)
+		}
+	}
 	// The largest proposal passes, and one more byte does not. Spaces make up the size.
 	largest := good + strings.Repeat(" ", api.MaxProposal-len(good))
 	r.expect(http.StatusOK, writeToken, "POST "+shop+"/diff", largest)

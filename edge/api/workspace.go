@@ -38,7 +38,7 @@ type Proposal struct {
 	// the newest generation, and is refused if that is reverted already.
 	Rollback bool  `json:"rollback,omitempty"`
 	To       int64 `json:"to,omitempty"`
-	// Use is "edges" or "etcd", for /resolve: whose documents become the next generation.
+	// Use is "edges" or "etcd", for /resolve and /diff: whose documents become the next generation.
 	Use string `json:"use,omitempty"`
 	// IfGeneration, if set, is the [Plan.Generation] that the workspace must still be at.
 	IfGeneration *int64 `json:"if_generation,omitempty"`
@@ -80,6 +80,8 @@ type Plan struct {
 	Workspace string `json:"workspace"`
 	// Generation is the workspace's newest generation before the change; 0 for a new workspace.
 	Generation int64 `json:"generation"`
+	// Action is what the history will say, such as "rollback to 3".
+	Action string `json:"action"`
 	// Differences are sorted by kind and name.
 	Differences []Difference `json:"differences"`
 	// Kept counts the documents that are not in the files and stay, and KeptExamples names a few.

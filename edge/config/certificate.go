@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -64,7 +65,7 @@ func (c *Certificate) keyPair(value string) (*tls.Certificate, error) {
 	}
 	for _, host := range c.Hosts {
 		if pair.Leaf.VerifyHostname(host) != nil {
-			return nil, fmt.Errorf("a certificate that is valid for %s", host)
+			return nil, fmt.Errorf("a certificate that is valid for %s; this one is for %.200s", host, cmp.Or(strings.Join(pair.Leaf.DNSNames, ", "), "no name"))
 		}
 	}
 	return &pair, nil

@@ -100,7 +100,7 @@ type setBuilder struct {
 type links struct {
 	digest    federation.Fingerprint
 	services  map[string]*service
-	protocols map[string]federation.Protocol      // of URL upstreams, by host:port
+	protocols map[string]*Route                   // a route to each URL upstream, by host:port
 	matchers  map[federation.Fingerprint]*decoded // routes, by what they match
 	shadowed  map[federation.Fingerprint]bool     // the keys of matchers that several routes have
 	covering  map[string][]*federation.Release    // releases, by service
@@ -111,7 +111,7 @@ func newSetBuilder(m mode, size int) *setBuilder {
 	return &setBuilder{
 		mode: m, pending: map[Kind][]*draft{},
 		links: links{
-			services: map[string]*service{}, protocols: map[string]federation.Protocol{}, matchers: make(map[federation.Fingerprint]*decoded, size),
+			services: map[string]*service{}, protocols: map[string]*Route{}, matchers: make(map[federation.Fingerprint]*decoded, size),
 			shadowed: map[federation.Fingerprint]bool{}, covering: map[string][]*federation.Release{}, hosts: map[string][]certifiedHost{},
 		},
 		set: Documents{Policies: map[string]ServicePolicy{}, Digests: map[string]federation.Fingerprint{}, byRef: make(map[Ref]*decoded, size)},

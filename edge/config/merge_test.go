@@ -146,7 +146,7 @@ func TestWorkspacesAreIsolated(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", name, err, c.problem)
 		}
 	}
-	set, err := config.Merge(slices.Concat(split(t, "a", users), split(t, "b", item("Service", "x", ""))), nil)
+	set, err := config.Merge(slices.Concat(split(t, "a", users), split(t, "b", item("Service", "x", "shared_with: [a]"))), nil)
 	if err != nil || set.Routes[0].Service != "x:80" {
 		t.Errorf("a service takes the URL upstream of another workspace: %v", err)
 	}
@@ -172,6 +172,24 @@ func TestReroutes(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%sgot %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestSmallInputsStaySmall(t *testing.T) {
+	anchor := "- { id: a, upstream: 'http://x', methods: [&a " + strings.Repeat("A", 10_000)
+	for want, text := range map[string]string{
+		"a document of":     anchor + strings.Repeat(", *a", 2000) + "] }\n",
+		"too much":          anchor + "] }\n" + strings.Repeat("- { id: b, host: *a }\n", 2000),
+		"fewer repetitions": "- { id: a, upstream: 'http://x', headers: { x: { regex: '(?:abc){1000}' } } }\n",
+		"repetitions":       "- { id: a, upstream: 'http://x', rewrite: { regex: { from: '/(?:.?){1000}', to: / } } }\n",
+	} {
+		documents, err := config.Split("a", []config.File{{Name: "f", Data: []byte(text)}}, nil)
+		if err == nil {
+			_, err = config.Merge(documents, nil)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %.300v, want %s", err, want)
 		}
 	}
 }

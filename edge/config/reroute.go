@@ -26,17 +26,27 @@ type Reroute struct {
 // tries one request for each route that a change touches or overlaps, without a release tag and
 // with each that covers the route's service.
 func Reroutes(older, newer *Documents, changes Changes, samples []route.Sample) (all []Reroute) {
+	tags := make(map[string][]string) // by service
+	for _, release := range slices.Concat(older.Releases, newer.Releases) {
+		for service := range release.Services {
+			if len(tags[service]) < maxSampledTags && !slices.Contains(tags[service], release.Name) {
+				tags[service] = append(tags[service], release.Name)
+			}
+		}
+	}
 	samples = slices.Clone(samples)
 	for _, d := range []*Documents{older, newer} {
+		limit := len(samples) + maxSamples
 		for _, r := range d.touchedRoutes(changes, older, newer) {
+			if len(samples) >= limit {
+				break
+			}
 			sample := r.compiled.Sample()
 			samples = append(samples, sample)
-			for _, release := range slices.Concat(older.Releases, newer.Releases) {
-				if _, covers := release.Services[r.Service]; covers {
-					sample.Header = maps.Clone(sample.Header)
-					sample.Header[releaseTag] = release.Name
-					samples = append(samples, sample)
-				}
+			for _, tag := range tags[r.Service] {
+				sample.Header = maps.Clone(sample.Header)
+				sample.Header[releaseTag] = tag
+				samples = append(samples, sample)
 			}
 		}
 	}
@@ -49,7 +59,12 @@ func Reroutes(older, newer *Documents, changes Changes, samples []route.Sample) 
 	return all
 }
 
-const releaseTag = "x-release-tag"
+const (
+	releaseTag = "x-release-tag"
+	// These bound the work of Reroutes: the samples made from each set, and the tags per route.
+	maxSamples     = 20_000
+	maxSampledTags = 20
+)
 
 // touchedRoutes returns the routes of d that have changed, that overlap a route that was added,
 // removed or matches other requests, or whose service or releases have changed.

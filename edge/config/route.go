@@ -89,10 +89,14 @@ func (b *setBuilder) readRoute(doc *draft) {
 func (b *setBuilder) linkRoute(doc *decoded) {
 	r := doc.route
 	if u := &r.Upstream; u.Kind == UpstreamDNS {
-		if cmp.Or(b.protocols[r.Service], u.Protocol) != u.Protocol {
-			b.problems.add(r.upstream.problem(federation.Quote(u.Text), "the scheme that other routes use for this host and port"))
+		if other := cmp.Or(b.protocols[r.Service], r); other.Upstream.Protocol != u.Protocol {
+			allowed := "the scheme that other routes use for this host and port"
+			if other.Workspace != r.Workspace {
+				allowed += fmt.Sprintf(" (route %s of workspace %s has %s)", federation.Quote(other.ID), other.Workspace, other.Upstream.Text)
+			}
+			b.problems.add(r.upstream.problem(federation.Quote(u.Text), allowed))
 		}
-		b.protocols[r.Service], b.set.URLRoutes = u.Protocol, append(b.set.URLRoutes, r)
+		b.protocols[r.Service], b.set.URLRoutes = r, append(b.set.URLRoutes, r)
 	}
 	b.warnIfShadowed(doc)
 	b.set.Routes = append(b.set.Routes, r)
@@ -224,7 +228,7 @@ type UpstreamRef struct {
 }
 
 // readUpstream reads a route's upstream and returns its service, or one with defaults if
-// there is no Service document. A URL whose host is a declared service means that service,
+// there is no Service document. A URL whose host is a service of its workspace means that service,
 // whatever its port.
 func (b *setBuilder) readUpstream(doc *draft) (s *service) {
 	const rule = "a service's name, or scheme://host:port without a path, where the scheme is http, https, h2c or h2"
@@ -238,7 +242,9 @@ func (b *setBuilder) readUpstream(doc *draft) (s *service) {
 			b.rejectUndeclared(doc, k, r.Service, "a Service document of that name, or a URL such as http://host:port")
 		}
 	case k.expect(isURL, rule):
-		if r.Service, s = u.Host, b.findService(doc, u.Host); s == nil {
+		// Not a shared service: any workspace could take this route's requests by sharing one.
+		if r.Service, s = u.Host, b.findService(doc, u.Host); s == nil || s.workspace != doc.workspace {
+			s = nil
 			r.Upstream, r.Service, r.upstream = u, net.JoinHostPort(u.Host, strconv.Itoa(int(u.Port))), k.place()
 		}
 	}

@@ -25,6 +25,9 @@ var ErrNoSecret = errors.New("is not set")
 // ReadFile is the [SecretReader] for the files in Folder.
 func (s *Secrets) ReadFile(workspace, name string) (string, error) {
 	path := filepath.Join(s.Folder, workspace, name)
+	if workspace == "default" && !exists(path) { // where it was while the documents were files
+		path = filepath.Join(s.Folder, name)
+	}
 	if s.Folder == "" || !exists(path) {
 		return "", ErrNoSecret
 	}
@@ -93,7 +96,7 @@ func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Pr
 	for _, use := range doc.secrets {
 		var err error
 		if r.values[use.name], err = read(doc.workspace, use.name); err != nil {
-			allowed := "a secret from grayfed secret set, or a file in secrets.folder of edge.yaml"
+			allowed := "a secret from grayfed secret set, or the file " + doc.workspace + "/" + use.name + " in secrets.folder of edge.yaml"
 			if doc.workspace == "" {
 				allowed = "a file in secrets.folder of edge.yaml"
 			}

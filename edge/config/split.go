@@ -10,63 +10,95 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Split returns the documents in files, for [Merge], without decoding their specs. A document
-// keeps its text and comments unless it depends on the rest of its file, as in JSON or through
-// an alias. A text that one of known has is not parsed at all. The error is a [Problems].
+// These limit the memory that a small input can take, in bytes.
+const (
+	// MaxDocumentSize limits one document of a workspace.
+	MaxDocumentSize = 256 << 10
+	// maxParsedWhole limits the files that cannot be cut by their lines, together and with their
+	// aliases expanded. Parsing takes up to a hundred times their size.
+	maxParsedWhole = 8 << 20
+)
+
+// Split returns the documents in files for [Merge], sorted by kind and name, without decoding their
+// specs. A document keeps its text and comments unless it depends on the rest of its file, as in
+// JSON or through an alias. A text that one of known has is not parsed at all; known must be
+// sorted too. The error is a [Problems].
 func Split(workspace string, files []File, known []Document) ([]Document, error) {
-	byText := make(map[string]*Document, len(known))
+	byText := make(map[string]int, len(known))
 	for i := range known {
-		byText[known[i].Text] = &known[i]
+		byText[known[i].Text] = i
 	}
-	var parts [][]Document
+	// Known documents take their old positions, so that there is little to sort.
+	all := make([]Document, len(known), len(known)+16)
 	var problems Problems
+	budget := maxParsedWhole
 	for _, file := range files {
-		documents := splitText(file, byText)
+		documents, positions := splitText(file, known, byText)
 		if documents == nil {
-			documents = splitNodes(file, &problems)
+			all = append(all, splitNodes(file, &budget, &problems)...)
 		}
-		parts = append(parts, documents)
+		for i, d := range documents {
+			if at := positions[i]; at >= 0 && all[at].Kind == "" {
+				all[at] = d
+			} else {
+				all = append(all, d)
+			}
+		}
 	}
-	all := slices.Concat(parts...)
-	first := make(map[Ref]*Document, len(all))
+	all = slices.DeleteFunc(all, func(d Document) bool { return d.Kind == "" })
+	slices.SortStableFunc(all, func(a, b Document) int { return a.Compare(b.Ref) })
 	for i := range all {
 		d := &all[i]
-		if d.Workspace = workspace; first[d.Ref] != nil {
+		if d.Workspace = workspace; i > 0 && all[i-1].Ref == d.Ref {
 			problems.add(Problem{File: d.File, Line: d.Line, Found: fmt.Sprintf("%s %q again", d.Kind, d.Name),
-				Allowed: fmt.Sprintf("one (first at %s:%d)", first[d.Ref].File, first[d.Ref].Line)})
+				Allowed: fmt.Sprintf("one (also at %s:%d)", all[i-1].File, all[i-1].Line)})
 		}
-		first[d.Ref] = d
 	}
 	return all, problems.sorted()
 }
 
 // splitText cuts a file into documents by its lines. It returns nil unless each part is one
-// document with a valid kind and name.
-func splitText(file File, known map[string]*Document) (documents []Document) {
+// document with a valid kind and name. positions has each document's index in known, or -1.
+func splitText(file File, known []Document, byText map[string]int) (documents []Document, positions []int) {
 	if !utf8.Valid(file.Data) {
-		return nil
+		return nil, nil
 	}
 	text := strings.ReplaceAll(strings.TrimPrefix(string(file.Data), "\ufeff"), "\r\n", "\n")
-	documents = cut(strings.TrimSuffix(text, "\n") + "\n")
+	if !strings.HasSuffix(text, "\n") {
+		text += "\n"
+	}
+	documents = cut(text)
+	positions = slices.Repeat([]int{-1}, len(documents))
 	for i := range documents {
 		d := &documents[i]
 		d.File = file.Name
-		if same := known[d.Text]; same != nil {
-			d.Ref, d.Text = same.Ref, same.Text // the same memory makes later comparisons cheap
+		if at, ok := byText[d.Text]; ok {
+			d.Ref, d.Text, positions[i] = known[at].Ref, known[at].Text, at // the same memory makes later comparisons cheap
 			continue
+		} else if len(d.Text) > MaxDocumentSize {
+			return nil, nil
 		}
 		node, isItem := parseOne(d.Text, d.Line)
-		if node == nil || isItem != (d.field != "") {
-			return nil
+		if node == nil || isItem != (d.field != "") || expandedSize(node) > 2*len(d.Text)+4096 {
+			return nil, nil
 		}
 		var problems Problems
 		doc := readDraft(mode{}.root(d.File, d.field, node, &problems))
 		if doc == nil || problems != nil {
-			return nil
+			return nil, nil
 		}
 		d.Ref = doc.Ref
 	}
-	return documents
+	return documents, positions
+}
+
+// expandedSize returns about how many bytes a node has without aliases.
+func expandedSize(n *yaml.Node) int {
+	size := 1 + len(resolve(n).Value)
+	for _, child := range resolve(n).Content {
+		size += expandedSize(child)
+	}
+	return size
 }
 
 // cut divides text at each line "---", and a list at each item. Comments go with what follows
@@ -145,14 +177,33 @@ func shiftLines(n *yaml.Node, by int) {
 	}
 }
 
-// splitNodes parses a whole file, and writes each document out again.
-func splitNodes(file File, problems *Problems) (documents []Document) {
+// splitNodes parses a whole file, and writes each document out again. It takes the file's size
+// from budget, and what its aliases add.
+func splitNodes(file File, budget *int, problems *Problems) (documents []Document) {
+	tooLarge := Problem{
+		File: file.Name, Found: "too much JSON, aliases or YAML with mistakes",
+		Allowed: fmt.Sprintf("%d MiB in all files together; more as documents between lines with ---, after grayfed validate", maxParsedWhole>>20),
+	}
+	if len(file.Data) > *budget {
+		problems.add(tooLarge)
+		return nil
+	}
 	roots, unreadable := parseYAML(file)
+	used := 0
+	defer func() { *budget -= max(used, len(file.Data)) }()
 	if problems.add(unreadable...); len(roots)+len(unreadable) == 0 {
 		problems.add(Problem{File: file.Name, Found: "no document", Allowed: atLeastOneDocument})
 	}
 	for _, root := range roots {
 		for field, n := range documentNodes(root) {
+			size := expandedSize(n)
+			if used += size; size > MaxDocumentSize {
+				problems.add(Problem{File: file.Name, Line: n.Line, Found: fmt.Sprintf("a document of %d KiB", size>>10), Allowed: fmt.Sprintf("at most %d KiB", MaxDocumentSize>>10)})
+				return nil
+			} else if used > *budget {
+				problems.add(tooLarge)
+				return nil
+			}
 			doc := readDraft(mode{}.root(file.Name, field, n, problems))
 			if doc == nil || doc.Name == "" {
 				continue

@@ -16,7 +16,7 @@ import (
 
 const (
 	maxDepth     = 64      // of nested mappings and lists
-	maxExpansion = 100_000 // nodes that aliases may add to a document
+	maxExpansion = 100_000 // nodes that aliases may add to a file
 )
 
 // parseYAML returns the root of each non-empty YAML document in a file; JSON is YAML.
@@ -29,7 +29,7 @@ func parseYAML(file File) (roots []*yaml.Node, problems Problems) {
 		}
 	}()
 	reader := yaml.NewDecoder(bytes.NewReader(file.Data))
-	for {
+	for expansion := new(int); ; {
 		var document yaml.Node
 		err := reader.Decode(&document)
 		if errors.Is(err, io.EOF) {
@@ -42,7 +42,7 @@ func parseYAML(file File) (roots []*yaml.Node, problems Problems) {
 		if len(document.Content) != 1 || isNull(document.Content[0]) {
 			continue
 		}
-		if n, found, allowed := checkSize(document.Content[0], 0, false, new(int)); n != nil {
+		if n, found, allowed := checkSize(document.Content[0], 0, false, expansion); n != nil {
 			problems.add(Problem{File: file.Name, Line: n.Line, Column: n.Column, Found: found, Allowed: allowed})
 		} else {
 			roots = append(roots, document.Content[0])

@@ -23,6 +23,8 @@ type Requests struct {
 
 	mu     sync.Mutex
 	series map[seriesKey]*RequestSeries // guarded by mu
+	// forgotten has the requests of removed series, by route, so that a route's total never falls.
+	forgotten map[string]federation.Traffic // guarded by mu
 }
 
 var _ prometheus.Collector = (*Requests)(nil)
@@ -84,7 +86,8 @@ func NewRequests(reg prometheus.Registerer, rungs []string) (*Requests, error) {
 			"Time from the first byte of a request to the last of its response.", labels, nil),
 		retries: prometheus.NewDesc("grayfed_request_retries_total",
 			"Attempts beyond the first.", labels, nil),
-		series: make(map[seriesKey]*RequestSeries),
+		series:    make(map[seriesKey]*RequestSeries),
+		forgotten: make(map[string]federation.Traffic),
 	}
 	if reg == nil {
 		return m, nil
@@ -109,11 +112,21 @@ func (m *Requests) For(route, subset string) *RequestSeries {
 // Forget drops the series for which keep returns false. Requests that still use such a series
 // are no longer counted.
 func (m *Requests) Forget(keep func(route, subset string) bool) {
-	for key := range m.allSeries() {
-		if !keep(key.route, key.subset) {
-			m.mu.Lock()
-			delete(m.series, key)
-			m.mu.Unlock()
+	all, kept := m.allSeries(), make(map[string]bool)
+	for key := range all {
+		if keep(key.route, key.subset) {
+			kept[key.route] = true
+			delete(all, key)
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for key, s := range all {
+		delete(m.series, key)
+		if t := s.traffic(); !kept[key.route] {
+			delete(m.forgotten, key.route)
+		} else if t.Requests > 0 {
+			m.forgotten[key.route] = m.forgotten[key.route].Add(t)
 		}
 	}
 }
@@ -142,23 +155,29 @@ func (s *RequestSeries) Retried(n int) { s.retries.Add(uint64(max(n, 0))) }
 
 // Traffic returns the requests so far by route, without the routes that had none.
 func (m *Requests) Traffic() map[string]federation.Traffic {
-	const class4xx, class5xx = 4, 5
-	routes := make(map[string]federation.Traffic)
-	for key, s := range m.allSeries() {
-		var t federation.Traffic
-		for rung := range m.rungs { // before the buckets, so that errors do not exceed requests
-			t.ClientErrors += s.requests(rung, class4xx).Load()
-			t.ServerErrors += s.requests(rung, class5xx).Load()
-		}
-		for n := len(t.Slower); n > 0; n-- {
-			t.Requests += s.bucket(n).Load()
-			t.Slower[n-1] = t.Requests
-		}
-		if t.Requests += s.bucket(0).Load(); t.Requests > 0 {
+	m.mu.Lock()
+	series, routes := maps.Clone(m.series), maps.Clone(m.forgotten)
+	m.mu.Unlock()
+	for key, s := range series {
+		if t := s.traffic(); t.Requests > 0 {
 			routes[key.route] = routes[key.route].Add(t)
 		}
 	}
 	return routes
+}
+
+func (s *RequestSeries) traffic() (t federation.Traffic) {
+	const class4xx, class5xx = 4, 5
+	for rung := range int(s.rungs) { // before the buckets, so that errors rarely exceed requests
+		t.ClientErrors += s.requests(rung, class4xx).Load()
+		t.ServerErrors += s.requests(rung, class5xx).Load()
+	}
+	for n := len(t.Slower); n > 0; n-- {
+		t.Requests += s.bucket(n).Load()
+		t.Slower[n-1] = t.Requests
+	}
+	t.Requests += s.bucket(0).Load()
+	return t
 }
 
 // Describe implements [prometheus.Collector].

@@ -135,3 +135,20 @@ func BenchmarkObserve(b *testing.B) {
 		})
 	}
 }
+
+// A trial subtracts two totals of a route, also if its change removes a release.
+func TestTrafficOfARouteOutlivesASubset(t *testing.T) {
+	m, _ := observe.NewRequests(nil, []string{"local"})
+	m.For("a", "baseline").Observe(0, 404, time.Millisecond)
+	m.For("a", "beta").Observe(0, 503, time.Second)
+	before := m.Traffic()["a"]
+	if before.Requests != 2 || before.ClientErrors != 1 || before.ServerErrors != 1 || before.Slower[1] != 2 || before.Slower[2] != 1 {
+		t.Errorf("%+v", before)
+	}
+	if m.Forget(func(_, subset string) bool { return subset != "beta" }); m.Traffic()["a"] != before {
+		t.Errorf("without the release: %+v", m.Traffic())
+	}
+	if m.Forget(func(_, _ string) bool { return false }); len(m.Traffic()) != 0 {
+		t.Errorf("without the route: %+v", m.Traffic())
+	}
+}

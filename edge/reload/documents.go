@@ -79,9 +79,6 @@ func New(opts Options) (*Reloader, error) {
 	r.settings.Store(&Settings{Active: b.Settings})
 	r.documents.Store(&Documents{})
 	if b.DocumentsInEtcd {
-		if _, err := r.activateLastGood(); err == nil {
-			return r, nil
-		}
 		empty, _ := config.Merge(nil, nil) // it is valid
 		r.documents.Store(&Documents{Documents: empty})
 		return r, opts.Activate(empty)
@@ -102,9 +99,13 @@ func New(opts Options) (*Reloader, error) {
 	return r, nil
 }
 
-// activateLastGood activates the last good documents that came from files.
+// LastGoodFiles returns the last good documents that came from files.
+func (r *Reloader) LastGoodFiles() (*config.LastGood, error) {
+	return config.ReadLastGood(r.lastGoodPath)
+}
+
 func (r *Reloader) activateLastGood() (*config.LastGood, error) {
-	last, err := config.ReadLastGood(r.lastGoodPath)
+	last, err := r.LastGoodFiles()
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func newMatcher(m Match, header bool) (c matcher, err error) {
 	}
 	if m.Regex != "" {
 		if _, err = parseRegex(m.Regex); err == nil {
-			c.regex, err = compileWhole(m.Regex)
+			c.regex, err = CompileWhole(m.Regex)
 		}
 	}
 	return c, err

@@ -39,13 +39,13 @@ func TestNearMisses(t *testing.T) {
 		if index, _, _ := newTable(t, routes...).Match(in); index >= 0 {
 			t.Errorf("%s: route %s takes it", c.request, routes[index].ID)
 		}
-		if got := near(newTable(t, routes...), in, -1, routes); !slices.Equal(got, c.want) {
+		if got := near(newTable(t, routes...), in, -1); !slices.Equal(got, c.want) {
 			t.Errorf("%s:\ngot  %q\nwant %q", c.request, got, c.want)
 		}
 		// A route for all the rest takes the request: what was expected is the same.
 		table := newTable(t, all...)
 		taken, _, _ := table.Match(in)
-		if got := near(table, in, taken, all); all[taken].ID != "shop" || !slices.Equal(got, c.want) {
+		if got := near(table, in, taken); all[taken].ID != "shop" || !slices.Equal(got, c.want) {
 			t.Errorf("%s goes to %s:\ngot  %q\nwant %q", c.request, all[taken].ID, got, c.want)
 		}
 	}
@@ -54,12 +54,12 @@ func TestNearMisses(t *testing.T) {
 	in := request(t, "GET x /api/v1/orders/42?deep")
 	table := newTable(t, all...)
 	taken, _, _ := table.Match(in)
-	if got, want := near(table, in, taken, all), []string{"orders: method POST or PUT and header X-Tenant: acme", "shop: "}; !slices.Equal(got, want) {
+	if got, want := near(table, in, taken), []string{"orders: method POST or PUT and header X-Tenant: acme", "shop: "}; !slices.Equal(got, want) {
 		t.Errorf("taken by %s, near are %q, want %q", all[taken].ID, got, want)
 	}
 }
 
-func near(table *route.Table, in *route.Input, taken int, routes []route.Route) (misses []string) {
+func near(table *route.Table, in *route.Input, taken int) (misses []string) {
 	for _, m := range table.NearMisses(in, taken) {
 		misses = append(misses, m.Route.ID+": "+strings.Join(m.Needs, " and "))
 	}
@@ -72,7 +72,7 @@ func TestNearMissesAreFew(t *testing.T) {
 	for n := range 1000 {
 		routes = append(routes, route.Route{ID: fmt.Sprintf("tenant-%03d", n), Host: fmt.Sprintf("t%d.example.com", n), Path: "/api/**"})
 	}
-	got := near(newTable(t, routes...), request(t, "GET other.example.org /api/users"), -1, routes)
+	got := near(newTable(t, routes...), request(t, "GET other.example.org /api/users"), -1)
 	if len(got) != 3 {
 		t.Errorf("near are %q", got)
 	}

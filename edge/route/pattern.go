@@ -145,7 +145,7 @@ func parseSegment(text string) (segment, error) {
 }
 
 func regexSegment(expression string) (segment, error) {
-	regex, err := compileWhole(expression)
+	regex, err := CompileWhole(expression)
 	return segment{kind: segmentRegex, text: expression, set: setOf(expression), regex: regex}, err
 }
 
@@ -213,14 +213,36 @@ func needsSlash(parsed *syntax.Regexp) bool {
 	return slices.ContainsFunc(parsed.Sub, needsSlash)
 }
 
-// compileWhole compiles an expression that must match a text from its first
+// CompileWhole compiles an expression that must match a text from its first
 // to its last byte. The error says what is allowed.
-func compileWhole(expression string) (*regexp.Regexp, error) {
+func CompileWhole(expression string) (*regexp.Regexp, error) {
+	parsed, err := syntax.Parse(expression, syntax.Perl)
+	if err != nil {
+		return nil, badRegex(err)
+	} else if regexSize(parsed) > MaxRegexSize {
+		return nil, fmt.Errorf("fewer repetitions: at most %d characters and operators when they are written out", MaxRegexSize)
+	}
 	compiled, err := regexp.Compile(`\A(?:` + expression + `)\z`)
 	if err != nil {
 		return nil, badRegex(err)
 	}
 	return compiled, nil
+}
+
+// regexSize returns about how many instructions an expression compiles to.
+func regexSize(e *syntax.Regexp) int {
+	size := 0
+	for _, sub := range e.Sub {
+		size += regexSize(sub)
+	}
+	switch e.Op {
+	case syntax.OpLiteral:
+		return len(e.Rune)
+	case syntax.OpRepeat:
+		return size * max(e.Min, e.Max, 1)
+	default:
+		return size + 1
+	}
 }
 
 func badRegex(err error) error {

@@ -19,6 +19,7 @@ const (
 	MaxPathLength   = 2048 // bytes of a path pattern
 	MaxSegments     = 64   // segments of a path pattern
 	MaxRegexLength  = 512  // bytes of one regular expression
+	MaxRegexSize    = 1100 // of one expression with its repetitions written out (Envoy: program size 100)
 	MaxMatchers     = 16   // header matchers, and query matchers, of a route
 	MaxMatchLength  = 1024 // bytes of an exact value
 	MaxMethods      = 32   // methods of a route

@@ -32,54 +32,59 @@ const (
 	// With fewer requests before the trial, the other zones are the reference if they have more.
 	// A small reference has a standard error that hides any harm.
 	minReference = 100
-	// maxErrorsAlone is the share of 5xx that is harmful if there is no reference at all.
-	maxErrorsAlone = 0.1
 	// minSlow keeps a change of a millisecond from counting as slow.
 	minSlow = 25 * time.Millisecond
 )
 
+// share is a number of bad requests among a total.
+type share struct{ bad, total uint64 }
+
+func (s share) value() float64 { return min(1, float64(s.bad)/float64(max(s.total, 1))) }
+
+func (s share) String() string {
+	if s.total == 0 {
+		return "no requests"
+	}
+	return fmt.Sprintf("%.1f%%", 100*s.value())
+}
+
 // Judge implements [Analysis].
 func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary string) {
-	reference := zone.Before
-	useOthers := reference.Requests < min(minReference, others.During.Requests)
-	if useOthers {
-		reference = others.During
+	usual := zone.Before
+	if usual.Requests < min(minReference, others.During.Requests) {
+		usual = others.During
 	}
-	if during := zone.During; during.Requests == 0 || reference.Requests == 0 {
-		harmful = during.ServerErrors >= minBad && float64(during.ServerErrors) > maxErrorsAlone*float64(during.Requests)
-		return harmful, fmt.Sprintf("%d of %d requests were 5xx, and there was no traffic to compare with", during.ServerErrors, during.Requests)
-	}
-	slow := slowBound(reference)
+	slow := slowBound(usual)
 	summary = fmt.Sprintf("%d requests", zone.During.Requests)
 	for _, signal := range []struct {
-		name   string
-		margin float64
-		count  func(federation.Traffic) uint64
+		name          string
+		margin, alone float64 // alone is the limit if there is no reference at all
+		of            func(federation.Traffic) share
 	}{
-		{"5xx", 0.005, func(t federation.Traffic) uint64 { return t.ServerErrors }},
-		{"4xx", 0.02, func(t federation.Traffic) uint64 { return t.ClientErrors }},
-		{"slower than " + federation.LatencyBounds[slow].String(), 0.05, func(t federation.Traffic) uint64 { return t.Slower[slow] }},
+		{"5xx", 0.005, 0.1, func(t federation.Traffic) share { return share{t.ServerErrors, t.Requests} }},
+		{"4xx", 0.02, 1, func(t federation.Traffic) share { return share{t.ClientErrors + t.Unrouted, t.Requests + t.Unrouted} }},
+		{"slower than " + federation.LatencyBounds[slow].String(), 0.05, 1, func(t federation.Traffic) share { return share{t.Slower[slow], t.Requests} }},
 	} {
-		share := func(t federation.Traffic) float64 {
-			return min(1, float64(signal.count(t))/float64(max(t.Requests, 1)))
+		before, during, elsewhere := signal.of(zone.Before), signal.of(zone.During), signal.of(others.During)
+		if during.total == 0 {
+			continue
 		}
-		percent := func(t federation.Traffic) string {
-			if t.Requests == 0 {
-				return "no requests"
-			}
-			return fmt.Sprintf("%.1f%%", 100*share(t))
+		reference, expected := before, before.value()+max(0, elsewhere.value()-signal.of(others.Before).value())
+		if before.total < min(minReference, elsewhere.total) {
+			reference, expected = elsewhere, elsewhere.value()
 		}
-		expected := share(reference)
-		if !useOthers {
-			expected += max(0, share(others.During)-share(others.Before))
+		limit := signal.alone
+		if reference.total > 0 {
+			pooled := share{during.bad + reference.bad, during.total + reference.total}.value()
+			limit = tolerance*expected + signal.margin + sigmas*math.Sqrt(pooled*(1-pooled)*(1/float64(during.total)+1/float64(reference.total)))
 		}
-		pooled := share(zone.During.Add(reference))
-		standardError := math.Sqrt(pooled * (1 - pooled) * (1/float64(zone.During.Requests) + 1/float64(reference.Requests)))
-		if signal.count(zone.During) >= minBad && share(zone.During) > tolerance*expected+signal.margin+sigmas*standardError {
-			return true, fmt.Sprintf("%s of %d requests were %s (before: %s, other zones: %s)",
-				percent(zone.During), zone.During.Requests, signal.name, percent(zone.Before), percent(others.During))
+		if during.bad >= minBad && during.value() > limit {
+			return true, fmt.Sprintf("%s of %d requests were %s (before: %s, other zones: %s)", during, during.total, signal.name, before, elsewhere)
 		}
-		summary += fmt.Sprintf(", %s %s (before: %s, other zones: %s)", signal.name, percent(zone.During), percent(zone.Before), percent(others.During))
+		summary += fmt.Sprintf(", %s %s (before: %s, other zones: %s)", signal.name, during, before, elsewhere)
+	}
+	if zone.During.Requests == 0 {
+		summary += ", so nothing was tested"
 	}
 	return false, summary
 }

@@ -51,6 +51,8 @@ func TestShareComparison(t *testing.T) {
 		"no traffic":                     {bundle.Window{}, bundle.Window{}, ""},
 		"no reference, failing":          {window(none, bad), bundle.Window{}, "were 5xx"},
 		"no reference, working":          {window(none, failing(1000, 10)), bundle.Window{}, ""},
+		"requests lose their route":      {window(good, federation.Traffic{Unrouted: 50}), steady, "were 4xx"},
+		"5xx among many without a route": {window(federation.Traffic{Requests: 100, Unrouted: 1e5}, federation.Traffic{Requests: 100, ServerErrors: 50, Unrouted: 1e5}), steady, "were 5xx"},
 		"no traffic before":              {window(none, bad), steady, "were 5xx"},
 		"little traffic before":          {window(failing(10, 0), failing(1000, 500)), steady, "were 5xx"},
 		"little before, all zones alike": {window(failing(10, 0), bad), window(bad, bad), ""},

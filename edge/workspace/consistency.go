@@ -34,7 +34,7 @@ func (m *Manager) Ranges() map[string]federation.Fingerprint {
 func (m *Manager) ranges() (*state, map[string]federation.Fingerprint) {
 	s := m.state.Load()
 	active := m.opts.Target.Active()
-	if m.activating.Load() || m.state.Load() != s || active == m.fromFolder {
+	if m.activating.Load() || m.state.Load() != s {
 		active = s.documents
 	}
 	ranges := make(map[string]federation.Fingerprint, len(s.workspaces))

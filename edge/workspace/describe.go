@@ -3,6 +3,7 @@ package workspace
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/route"
+	"github.com/grayfed/grayfed/federation"
 )
 
 // These limit what a plan lists.
@@ -49,22 +51,13 @@ func pairs(older, newer []config.Document) iter.Seq2[*config.Document, *config.D
 func (p *planner) describe(generation int64) api.Plan {
 	changes := config.Diff(p.before, p.after)
 	plan := api.Plan{
-		Workspace: p.workspace, Generation: generation, Differences: p.differences(changes), Kept: len(p.kept),
+		Workspace: p.workspace, Generation: generation, Action: p.actionText, Differences: p.differences(changes), Kept: len(p.kept),
 		Reroutes: []api.Reroute{}, Warnings: []api.FileProblem{},
 	}
 	for _, ref := range p.kept[:min(len(p.kept), maxExamples)] {
 		plan.KeptExamples = append(plan.KeptExamples, ref.String())
 	}
-	before := p.before
-	if p.toRun(p.running) == p.fromFolder {
-		before, changes = p.fromFolder, config.Diff(p.fromFolder, p.after)
-		for _, ref := range changes.Removed[:min(len(changes.Removed), maxDetailed)] {
-			plan.Warnings = append(plan.Warnings, api.FileProblem{
-				Found: ref.String() + " only in the files that this edge used to read, which the first apply replaces", Allowed: "all documents in the first apply",
-			})
-		}
-	}
-	reroutes := config.Reroutes(before, p.after, changes, samplesOf(p.Requests))
+	reroutes := config.Reroutes(p.before, p.after, changes, samplesOf(p.Requests))
 	plan.Rerouted = len(reroutes)
 	for _, r := range reroutes[:min(len(reroutes), maxReroutes)] {
 		plan.Reroutes = append(plan.Reroutes, api.Reroute{Request: r.Request, Before: api.Destination(r.Before), After: api.Destination(r.After)})
@@ -74,7 +67,33 @@ func (p *planner) describe(generation int64) api.Plan {
 			plan.Warnings = append(plan.Warnings, api.FileProblem(p.inFile(warning)))
 		}
 	}
+	for _, ref := range slices.Concat(changes.Added, changes.Changed) {
+		if ref.Kind == config.KindService {
+			plan.Warnings = append(plan.Warnings, p.baselineWarnings(ref)...)
+		}
+	}
 	return plan
+}
+
+// baselineWarnings warns if a service has instances, and its baseline matches none of them.
+func (p *planner) baselineWarnings(ref config.Ref) []api.FileProblem {
+	view := p.opts.Instances().Service(ref.Name)
+	n, _ := slices.BinarySearchFunc(p.after.Services, ref.Name, func(s *federation.Service, name string) int { return cmp.Compare(s.Name, name) })
+	baseline := p.after.Services[n].Baseline
+	if view == nil || len(view.Endpoints) == 0 || baseline == nil {
+		return nil
+	}
+	versions := make(map[string]bool)
+	for _, e := range view.Endpoints {
+		if baseline.Matches(e.Instance) {
+			return nil
+		}
+		versions[e.Version] = true
+	}
+	return []api.FileProblem{api.FileProblem(p.inFile(config.Problem{
+		File: p.workspace + "/" + ref.String(), Field: "spec.baseline", Found: baseline.String() + ", which matches no instance",
+		Allowed: "a baseline that does, or untagged requests get 503; the instances have the versions " + strings.Join(slices.Sorted(maps.Keys(versions))[:min(len(versions), maxExamples)], ", "),
+	}))}
 }
 
 // inFile moves a warning about a stored document to the proposal's file that has the same text.

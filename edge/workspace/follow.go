@@ -45,16 +45,6 @@ func (s *state) workspace(name string) *status {
 	return &status{Local: bundle.Local{Bundle: new(bundle.Bundle)}}
 }
 
-// isUnused reports whether no workspace has an active generation.
-func (s *state) isUnused() bool {
-	for _, w := range s.workspaces {
-		if w.Generation != 0 {
-			return false
-		}
-	}
-	return true
-}
-
 // problem returns all reasons why the edge does not run what etcd has, or nil.
 func (s *state) problem() error {
 	var all []error
@@ -91,6 +81,7 @@ func (s *state) follows(view *bundle.View) bool {
 // follow keeps the state equal to the snapshot. Each second it reads key and secret files again.
 // It retries rejected bundles at growing intervals, because a missing file or chunk may appear.
 func (m *Manager) follow(ctx context.Context) {
+	m.importFiles(ctx)
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	retry := wait.Backoff{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}
@@ -142,7 +133,7 @@ func (m *Manager) reconcile(ctx context.Context, reread []string) error {
 		w := &status{Local: old.workspace(name).Local, seen: stored}
 		next.workspaces[name], next.revision = w, max(next.revision, stored.Revision)
 		if missing {
-			w.err = errors.New("etcd has lost it, and other edges still run it; " + resolveHint)
+			w.err = errors.New("etcd has lost it, and other edges still run it; " + resolveHint(name))
 		}
 		m.meter.observe(name, &stored.Pointer.Generation)
 		m.followSecrets(name, w, old.documents)
@@ -182,7 +173,7 @@ func (m *Manager) load(ctx context.Context, name string, w *status, reread bool)
 		w.err = p.Err
 		return nil, nil //nolint:nilerr // the result's error is only for an etcd that does not answer
 	case hash != w.Bundle.Hash && p.Precedes(&w.Pointer):
-		w.err, w.held = errBackwards(&p.Generation, w.Generation), true
+		w.err, w.held = errBackwards(name, &p.Generation, w.Generation), true
 		return nil, nil
 	case hash == w.Bundle.Hash && !reread:
 		w.Pointer, w.Generation = p.Generation, number
@@ -197,17 +188,15 @@ func (m *Manager) load(ctx context.Context, name string, w *status, reread bool)
 	return b, err
 }
 
-func errBackwards(stored *federation.Generation, running int64) error {
+func errBackwards(workspace string, stored *federation.Generation, running int64) error {
 	has := fmt.Sprintf("generation %d", stored.Number)
 	if stored.Number == 0 {
 		has = "no pointer"
 	} else if stored.Number >= running {
 		has = fmt.Sprintf("another generation %d", stored.Number)
 	}
-	return fmt.Errorf("etcd has gone backwards, as after a restore from a backup: it has %s, and this edge runs generation %d; %s", has, running, resolveHint)
+	return fmt.Errorf("etcd has gone backwards, as after a restore from a backup: it has %s, and this edge runs generation %d; %s", has, running, resolveHint(workspace))
 }
-
-const resolveHint = "decide with grayfed resolve --use edges, or --use etcd"
 
 // activateCandidates activates all candidates together or, if that fails, as many as it can.
 func (m *Manager) activateCandidates(s *state, candidates []candidate) {
@@ -263,14 +252,7 @@ func (m *Manager) activate(s *state) error {
 		return err
 	}
 	s.documents = merged
-	return m.opts.Target.Activate(m.toRun(s), s.applied)
-}
-
-func (m *Manager) toRun(s *state) *config.Documents {
-	if m.fromFolder != nil && s.isUnused() {
-		return m.fromFolder
-	}
-	return s.documents
+	return m.opts.Target.Activate(s.documents, s.applied)
 }
 
 // appendDocuments appends the documents of a bundle.

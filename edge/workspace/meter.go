@@ -9,7 +9,7 @@ import (
 	"github.com/grayfed/grayfed/registry/bundle"
 )
 
-// noRoute is the route of the requests that match none. They count in every trial, because a
+// noRoute is the route of the requests that match none. Every trial looks at them, because a
 // wrong path moves requests there.
 const noRoute = "none"
 
@@ -66,7 +66,7 @@ func (m *meter) measure(active *config.Documents) map[string]*bundle.Measurement
 	now, all := m.read(), make(map[string]*bundle.Measurement)
 	for workspace, t := range m.trials {
 		window := func(routes map[string]bool) (w bundle.Window) {
-			routes[noRoute] = true
+			w.Before.Unrouted, w.During.Unrouted = t.start[noRoute].Since(t.earlier[noRoute]).Requests, now[noRoute].Since(t.start[noRoute]).Requests
 			for id := range routes {
 				w.Before, w.During = w.Before.Add(t.start[id].Since(t.earlier[id])), w.During.Add(now[id].Since(t.start[id]))
 			}

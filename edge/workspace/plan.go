@@ -21,6 +21,7 @@ type planner struct {
 	*api.Proposal
 	workspace, client string
 	action            api.Action
+	resolves          bool              // the action is a resolve, or its diff
 	files             []config.Document // of the proposal, once they are split
 
 	// These are set at each try.
@@ -37,11 +38,11 @@ type planner struct {
 func (p *planner) plan(ctx context.Context, pointer *bundle.Pointer) (err error) {
 	own := p.running.workspace(p.workspace)
 	p.current, p.currentNumber = own.Bundle, own.Generation
-	if p.action != api.ActionResolve {
+	if !p.resolves {
 		var hash string
 		p.currentNumber, hash = newest(&pointer.Generation)
 		if p.current, err = p.store.Load(ctx, p.workspace, hash, own.Bundle); errors.Is(err, bundle.ErrUnusable) {
-			return heldProblem(p.workspace, err.Error()+"; "+replaceHint)
+			return heldProblem(p.workspace, err.Error()+"; "+replaceHint(p.workspace))
 		} else if err != nil {
 			return err
 		}
@@ -49,7 +50,7 @@ func (p *planner) plan(ctx context.Context, pointer *bundle.Pointer) (err error)
 	p.older = appendDocuments(nil, p.workspace, p.current)
 	secrets := p.running
 	switch {
-	case p.action == api.ActionResolve:
+	case p.resolves:
 		secrets, err = p.planResolve(ctx, pointer)
 	case p.Rollback:
 		err = p.planRollback(ctx, pointer)
@@ -77,7 +78,6 @@ func (p *planner) planApply() (err error) {
 		if p.files, err = config.Split(p.workspace, files, p.older); err != nil {
 			return err
 		}
-		slices.SortFunc(p.files, compareDocuments)
 	}
 	p.actionText, p.newer, p.kept = "apply", make([]config.Document, 0, len(p.older)+len(p.files)), nil
 	for older, newer := range pairs(p.older, p.files) {
@@ -87,11 +87,7 @@ func (p *planner) planApply() (err error) {
 			p.newer, p.kept = append(p.newer, *older), append(p.kept, older.Ref)
 		}
 	}
-	texts := make([]bundle.Document, len(p.newer))
-	for i := range p.newer {
-		texts[i] = bundle.Document{Name: p.newer[i].String(), Text: p.newer[i].Text}
-	}
-	if p.next, err = p.store.Build(p.workspace, texts, p.current); err != nil {
+	if p.next, err = p.build(p.workspace, p.newer, p.current); err != nil {
 		return problem(http.StatusRequestEntityTooLarge, api.ProblemLimit, "Documents Too Large", err.Error())
 	}
 	return nil

@@ -60,20 +60,21 @@ func (p *planner) validate() error {
 		}
 	}
 	p.Rollback = p.action == api.ActionRollback || p.action == api.ActionDiff && p.Rollback
-	resolves := p.action == api.ActionResolve
-	if p.Rollback || resolves {
+	p.resolves = p.action == api.ActionResolve || p.action == api.ActionDiff && p.Use != "" && !p.Rollback
+	if p.Rollback || p.resolves {
 		expect(p.Files == nil && !p.Prune, "files", "files or prune", "neither, except to apply")
 	} else {
 		expect(len(p.Files) > 0, "files", "", "at least one file")
 	}
 	expect(p.To == 0 || p.To > 0 && p.Rollback, "to", p.To, "a generation, for a rollback")
-	expect(resolves && (p.Use == useEdges || p.Use == useEtcd) || !resolves && p.Use == "", "use", p.Use, "edges or etcd, to resolve")
+	expect(p.resolves && (p.Use == useEdges || p.Use == useEtcd) || !p.resolves && p.Use == "", "use", p.Use, "edges or etcd, to resolve")
 	for _, text := range []struct {
 		field, value string
 		most         int
 	}{{"author", p.Author, 200}, {"message", p.Message, 1000}, {"commit", p.Commit, 64}} {
 		expect(len(text.value) <= text.most && !strings.ContainsFunc(text.value, unicode.IsControl), text.field, text.value, fmt.Sprintf("one line of at most %d bytes", text.most))
 	}
+	expect(bundle.ValidTime(p.CommitTime), "commit_time", p.CommitTime, "a time in RFC 3339")
 	p.Timeout = cmp.Or(p.Timeout, federation.Duration(api.DefaultRolloutTimeout))
 	timeout, length := time.Duration(p.Timeout), time.Duration(p.For)
 	expect(timeout >= time.Second && timeout <= 10*time.Minute, "timeout", timeout, "1s to 10m")
@@ -87,7 +88,7 @@ func (p *planner) validate() error {
 			}
 		}
 		slices.Sort(zones)
-		expect(slices.Contains(zones, p.Zone) && !resolves, "zone", p.Zone, "a zone with a living edge that reads etcd: "+strings.Join(slices.Compact(zones), ", "))
+		expect(slices.Contains(zones, p.Zone) && !p.resolves, "zone", p.Zone, "a zone with a living edge that reads etcd: "+strings.Join(slices.Compact(zones), ", "))
 		expect(length >= 2*time.Second && length <= 24*time.Hour, "for", length, "2s to 24h")
 		expect(p.MinRequests >= 0, "min_requests", p.MinRequests, "0 or more")
 	}
@@ -120,17 +121,9 @@ func (p *planner) try(ctx context.Context) (outcome *api.Outcome, err error) {
 	if err := p.checkPointer(pointer); err != nil {
 		return nil, err
 	}
-	select {
-	case p.planning <- struct{}{}:
-		err = p.plan(ctx, pointer)
-		<-p.planning
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	if err != nil {
+	if outcome, err = p.planInTurn(ctx, pointer); err != nil {
 		return nil, err
 	}
-	outcome = &api.Outcome{Plan: p.describe(pointer.Number)}
 	var g *federation.Generation
 	switch {
 	case p.action == api.ActionDiff:
@@ -139,7 +132,7 @@ func (p *planner) try(ctx context.Context) (outcome *api.Outcome, err error) {
 		g = new(pointer.Generation)
 		g.State, g.Reason = federation.GenerationReverted, "rolled back by "+cmp.Or(p.Author, strings.Fields(p.client)[0])
 		err = p.advance(ctx, pointer, g)
-	case p.next.Hash == p.current.Hash && p.action != api.ActionResolve:
+	case p.next.Hash == p.current.Hash && !p.resolves:
 		return outcome, nil
 	default:
 		g, err = p.commit(ctx, pointer, &outcome.Plan)
@@ -149,6 +142,19 @@ func (p *planner) try(ctx context.Context) (outcome *api.Outcome, err error) {
 	}
 	outcome.Progress = &api.Progress{Generation: *g, Edges: []api.EdgeProgress{}}
 	return outcome, nil
+}
+
+func (p *planner) planInTurn(ctx context.Context, pointer *bundle.Pointer) (*api.Outcome, error) {
+	select {
+	case p.planning[p.action] <- struct{}{}:
+		defer func() { <-p.planning[p.action] }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if err := p.plan(ctx, pointer); err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Plan: p.describe(pointer.Number)}, nil
 }
 
 // cancels reports whether the proposal ends a generation in progress.
@@ -161,7 +167,7 @@ func (p *planner) checkPointer(pointer *bundle.Pointer) error {
 	if p.IfGeneration == nil { // a second try must not overwrite whoever won the first
 		p.IfGeneration = &pointer.Number
 	}
-	if p.action != api.ActionResolve {
+	if !p.resolves {
 		if err := p.checkFollowed(p.workspace, pointer, p.running); err != nil {
 			return err
 		}
@@ -169,7 +175,7 @@ func (p *planner) checkPointer(pointer *bundle.Pointer) error {
 	switch {
 	case *p.IfGeneration != pointer.Number:
 		return changedProblem(&pointer.Generation, fmt.Sprintf("this change was planned on generation %d", *p.IfGeneration))
-	case pointer.InProgress() && p.action != api.ActionDiff && p.action != api.ActionResolve && !p.cancels(pointer):
+	case pointer.InProgress() && p.action != api.ActionDiff && !p.resolves && !p.cancels(pointer):
 		return changedProblem(&pointer.Generation, "wait until that change has ended, or end it with grayfed rollback")
 	case pointer.Revision == 0 && len(p.base.Workspaces) >= maxWorkspaces:
 		return problem(http.StatusForbidden, api.ProblemLimit, "Too Many Workspaces", fmt.Sprintf("a federation has at most %d workspaces", maxWorkspaces))
@@ -181,9 +187,9 @@ func (p *planner) checkPointer(pointer *bundle.Pointer) error {
 func (m *Manager) checkFollowed(workspace string, pointer *bundle.Pointer, running *state) error {
 	own := running.workspace(workspace)
 	if _, hash := pointer.ActiveIn(m.zone); pointer.Err != nil {
-		return heldProblem(workspace, pointer.Err.Error()+"; "+replaceHint)
+		return heldProblem(workspace, pointer.Err.Error()+"; "+replaceHint(workspace))
 	} else if hash != own.Bundle.Hash && pointer.Precedes(&own.Pointer) {
-		return heldProblem(workspace, errBackwards(&pointer.Generation, own.Generation).Error())
+		return heldProblem(workspace, errBackwards(workspace, &pointer.Generation, own.Generation).Error())
 	}
 	for _, e := range edgeProgress(m.snapshot.Load().Workspace(workspace), m.opts.Edges()) {
 		if e.Status == api.EdgeHeld {
@@ -214,14 +220,17 @@ func (p *planner) commit(ctx context.Context, pointer *bundle.Pointer, plan *api
 			g.Routes = slices.Sorted(maps.Keys(routes))
 		}
 	}
-	stored := p.current
-	if p.action == api.ActionResolve {
-		stored = new(bundle.Bundle) // etcd may lack any chunk
+	stored, since := p.current, bundle.Since{Pointers: p.base.Revision}
+	if seen := p.running.workspace(p.workspace).seen; seen != nil {
+		since.Secrets = seen.Revision
+	}
+	if p.resolves {
+		stored, since.Secrets = new(bundle.Bundle), bundle.Unchecked // etcd may lack any chunk
 		if err := p.prepareResolve(ctx, g); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.store.Commit(ctx, p.base, g, stored, p.current, p.next); err != nil {
+	if err := p.store.Commit(ctx, since, g, stored, p.current, p.next); err != nil {
 		return nil, err
 	}
 	p.metrics.generations.WithLabelValues(string(g.State)).Inc()

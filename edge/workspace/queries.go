@@ -96,9 +96,6 @@ func (m *Manager) Documents(ctx context.Context, workspace string, number int64)
 		}
 		return appendDocuments(nil, workspace, b), nil
 	}
-	if m.toRun(s) == m.fromFolder {
-		return config.Split("", m.fromFolder.Files, nil)
-	}
 	for _, name := range slices.Sorted(maps.Keys(s.workspaces)) {
 		if workspace == "" || workspace == name {
 			all = appendDocuments(all, name, s.workspaces[name].Bundle)

@@ -17,7 +17,13 @@ const (
 	useEtcd  = "etcd"
 )
 
-const replaceHint = "grayfed resolve --use edges replaces it with what the edges run"
+func replaceHint(workspace string) string {
+	return "grayfed resolve -w " + workspace + " --use edges replaces it with what the edges run"
+}
+
+func resolveHint(workspace string) string {
+	return "decide with grayfed resolve -w " + workspace + " --use edges, or --use etcd"
+}
 
 // planResolve chooses between what this edge runs and what etcd has. It returns a state with the
 // secrets that go with the choice.
@@ -39,7 +45,7 @@ func (p *planner) planResolve(ctx context.Context, pointer *bundle.Pointer) (*st
 		p.next, p.newer = p.current, p.older
 		return p.running, nil
 	case pointer.Err != nil:
-		return nil, heldProblem(p.workspace, pointer.Err.Error()+"; "+replaceHint)
+		return nil, heldProblem(p.workspace, pointer.Err.Error()+"; "+replaceHint(p.workspace))
 	}
 	secrets := &state{workspaces: maps.Clone(p.running.workspaces)}
 	secrets.workspaces[p.workspace] = &status{Local: bundle.Local{Secrets: stored.Secrets}}
@@ -74,7 +80,7 @@ func (p *planner) prepareResolve(ctx context.Context, g *federation.Generation) 
 			}
 		}
 		next.Revision = theirs.Revision
-		if _, err := p.store.PutSecret(ctx, p.workspace, name, next); err != nil {
+		if _, err := p.store.PutSecret(ctx, p.workspace, name, next, bundle.Unchecked); err != nil {
 			return err
 		}
 	}

@@ -131,7 +131,11 @@ func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, 
 // compare-and-swap lets one of them write.
 func (m *Manager) drive(ctx context.Context) {
 	due := make(map[federation.Fingerprint]time.Time) // by pointer: since when a decision is open
-	m.await(ctx, func(snap *snapshot) bool {
+	m.await(ctx, func(*snapshot) bool {
+		if m.broken.Load() { // edges cannot report meanwhile, so their silence means nothing
+			return false
+		}
+		snap := m.snapshot.Load()
 		still := make(map[federation.Fingerprint]time.Time)
 		for name, w := range snap.Workspaces {
 			p := &w.Pointer

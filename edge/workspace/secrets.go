@@ -62,7 +62,7 @@ func (m *Manager) followSecrets(workspace string, w *status, active *config.Docu
 	for _, name := range slices.Sorted(maps.Keys(before)) {
 		if stored, exists := w.seen.Secrets[name]; isLost(before[name], stored, exists) {
 			w.Secrets[name], w.held = before[name], true
-			w.err = fmt.Errorf("etcd has gone backwards, as after a restore from a backup: it has lost the last change of secret %s; %s", name, resolveHint)
+			w.err = fmt.Errorf("etcd has gone backwards, as after a restore from a backup: it has lost the last change of secret %s; %s", name, resolveHint(workspace))
 		}
 	}
 }
@@ -77,7 +77,7 @@ func (m *Manager) activateSecrets(s *state) bool {
 	}
 	before := s.documents
 	s.documents = next
-	if err := m.opts.Target.Activate(m.toRun(s), m.opts.Now().UTC()); err != nil {
+	if err := m.opts.Target.Activate(s.documents, m.opts.Now().UTC()); err != nil {
 		m.log.Error("new secrets cannot be activated, keeping the previous ones", "error", err)
 		s.documents = before
 	}

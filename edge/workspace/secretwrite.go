@@ -13,6 +13,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/wait"
 	"github.com/grayfed/grayfed/registry/bundle"
 )
 
@@ -52,19 +53,15 @@ func (m *Manager) SetSecret(ctx context.Context, workspace, name, value, client 
 	if err != nil {
 		return nil, err
 	}
-	s, stored, err := m.settled(ctx, workspace)
+	next, err := m.changeSecret(ctx, workspace, name, "set", func(s *state, stored map[string]bundle.Secret) (next bundle.Secret, err error) {
+		if _, exists := stored[name]; !exists && len(stored) >= maxSecrets {
+			return next, problem(http.StatusForbidden, api.ProblemLimit, "Too Many Secrets", fmt.Sprintf("a workspace has at most %d names of secrets, including deleted ones", maxSecrets))
+		}
+		next = bundle.Secret{Time: m.timeAfter(stored[name].Time, s.workspace(workspace).Secrets[name].Time), Client: client}
+		keys.Seal(workspace, name, &next, value)
+		return next, m.checkSecret(s, workspace, name, value)
+	})
 	if err != nil {
-		return nil, err
-	}
-	if _, exists := stored[name]; !exists && len(stored) >= maxSecrets {
-		return nil, problem(http.StatusForbidden, api.ProblemLimit, "Too Many Secrets", fmt.Sprintf("a workspace has at most %d names of secrets, including deleted ones", maxSecrets))
-	}
-	if err := m.checkSecret(s, workspace, name, value); err != nil {
-		return nil, err
-	}
-	next := bundle.Secret{Time: m.timeAfter(stored[name].Time, s.workspace(workspace).Secrets[name].Time), Client: client}
-	keys.Seal(workspace, name, &next, value)
-	if err := m.replaceSecret(ctx, workspace, name, stored[name], next, "set"); err != nil {
 		return nil, err
 	}
 	return new(m.describeSecret(workspace, name, next)), nil
@@ -102,17 +99,36 @@ func (m *Manager) checkValidity(next, active *config.Documents) error {
 
 // DeleteSecret removes a secret that no active document names.
 func (m *Manager) DeleteSecret(ctx context.Context, workspace, name, client string) error {
-	s, stored, err := m.settled(ctx, workspace)
-	if err != nil {
-		return err
+	_, err := m.changeSecret(ctx, workspace, name, "delete", func(s *state, stored map[string]bundle.Secret) (next bundle.Secret, err error) {
+		if secret, exists := stored[name]; !exists || secret.Deleted {
+			return next, problem(http.StatusNotFound, api.ProblemNoSecret, "No Such Secret", fmt.Sprintf("workspace %s has no secret %s", workspace, name))
+		}
+		if users := s.documents.SecretUsers(workspace, name); users != nil {
+			return next, secretProblem("nothing was changed: secret %s is named by %v; apply documents without it first", name, users[:min(len(users), maxExamples)])
+		}
+		return bundle.Secret{Time: m.timeAfter(stored[name].Time), Client: client, Deleted: true}, nil
+	})
+	return err
+}
+
+// changeSecret writes the secret that decide returns. If the workspace's documents or secrets have
+// changed meanwhile, it decides again: values that are each valid may not be valid together.
+func (m *Manager) changeSecret(ctx context.Context, workspace, name, action string, decide func(*state, map[string]bundle.Secret) (bundle.Secret, error)) (bundle.Secret, error) {
+	retry := wait.Backoff{First: 5 * time.Millisecond, Max: 200 * time.Millisecond}
+	for try := 1; ; try++ {
+		s, view, err := m.settled(ctx, workspace)
+		if err != nil {
+			return bundle.Secret{}, err
+		}
+		stored := view.Workspace(workspace).Secrets
+		next, err := decide(s, stored)
+		if err == nil {
+			err = m.replaceSecret(ctx, workspace, name, stored[name], next, view.Revision, action)
+		}
+		if !errors.Is(err, bundle.ErrConflict) || try == maxTries || !retry.Sleep(ctx) {
+			return next, problemOf(err)
+		}
 	}
-	if secret, exists := stored[name]; !exists || secret.Deleted {
-		return problem(http.StatusNotFound, api.ProblemNoSecret, "No Such Secret", fmt.Sprintf("workspace %s has no secret %s", workspace, name))
-	}
-	if users := s.documents.SecretUsers(workspace, name); users != nil {
-		return secretProblem("nothing was changed: secret %s is named by %v; apply documents without it first", name, users[:min(len(users), maxExamples)])
-	}
-	return m.replaceSecret(ctx, workspace, name, stored[name], bundle.Secret{Time: m.timeAfter(stored[name].Time), Client: client, Deleted: true}, "delete")
 }
 
 // Reencrypt encrypts a workspace's secrets with the first key, and returns those that had another.
@@ -121,10 +137,11 @@ func (m *Manager) Reencrypt(ctx context.Context, workspace string) (*api.Secrets
 	if err != nil {
 		return nil, err
 	}
-	_, stored, err := m.settled(ctx, workspace)
+	_, view, err := m.settled(ctx, workspace)
 	if err != nil {
 		return nil, err
 	}
+	stored := view.Workspace(workspace).Secrets
 	done := &api.Secrets{Secrets: []api.Secret{}}
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
 		next := stored[name]
@@ -136,8 +153,8 @@ func (m *Manager) Reencrypt(ctx context.Context, workspace string) (*api.Secrets
 			return nil, secretProblem("secret %s %s", name, err)
 		}
 		keys.Seal(workspace, name, &next, value)
-		if err := m.replaceSecret(ctx, workspace, name, stored[name], next, "reencrypt"); err != nil {
-			return nil, err
+		if err := m.replaceSecret(ctx, workspace, name, stored[name], next, bundle.Unchecked, "reencrypt"); err != nil {
+			return nil, problemOf(err)
 		}
 		done.Secrets = append(done.Secrets, m.describeSecret(workspace, name, next))
 	}
@@ -155,9 +172,9 @@ func (m *Manager) sealingKeys() (bundle.Keys, error) {
 	return nil, secretProblem("edge %s has no key to encrypt secrets: give all edges the same secrets.key_file, as from openssl rand -base64 32", m.self)
 }
 
-// settled returns what this edge runs and a workspace's secrets, once the edge has followed the
+// settled returns what this edge runs and the view that it is from, once the edge has followed the
 // workspace's pointer. While a change is in progress, edges may name different secrets.
-func (m *Manager) settled(ctx context.Context, workspace string) (s *state, secrets map[string]bundle.Secret, err error) {
+func (m *Manager) settled(ctx context.Context, workspace string) (s *state, view *bundle.View, err error) {
 	base, err := m.readPointers(ctx)
 	if err != nil {
 		return nil, nil, problemOf(err)
@@ -169,12 +186,12 @@ func (m *Manager) settled(ctx context.Context, workspace string) (s *state, secr
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	if !m.await(ctx, func(snap *snapshot) bool {
-		s, secrets = m.state.Load(), snap.Workspace(workspace).Secrets
+		s, view = m.state.Load(), snap.View
 		return snap.Workspace(workspace).Pointer.Revision >= pointer.Revision && s.follows(snap.View)
 	}) {
 		return nil, nil, problemOf(errors.New("this edge is behind etcd"))
 	}
-	return s, secrets, nil
+	return s, view, nil
 }
 
 // timeAfter returns the current time, or a later one if a clock was ahead.
@@ -206,13 +223,13 @@ func (m *Manager) restamped(workspace, name string, earlier bundle.Secret, after
 // replaceSecret writes a secret and waits for the edges. If one rejects it, it writes the previous
 // value again. previous must be the value that next.Time was chosen after: if a later value were
 // replaced, the edges would conclude that etcd has gone backwards.
-func (m *Manager) replaceSecret(ctx context.Context, workspace, name string, previous, next bundle.Secret, action string) error {
+func (m *Manager) replaceSecret(ctx context.Context, workspace, name string, previous, next bundle.Secret, since int64, action string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*secretTimeout)
 	defer cancel()
 	next.Revision = previous.Revision
-	revision, err := m.store.PutSecret(ctx, workspace, name, next)
+	revision, err := m.store.PutSecret(ctx, workspace, name, next, since)
 	if err != nil {
-		return problemOf(err)
+		return err
 	}
 	m.opts.Changes.Info("secret changed", "workspace", workspace, "name", name, "action", action, "client", next.Client)
 	silent, rejection := m.awaitSecret(ctx, workspace, name, revision)
@@ -224,7 +241,7 @@ func (m *Manager) replaceSecret(ctx context.Context, workspace, name string, pre
 	}
 	back, err := m.restamped(workspace, name, previous, next.Time)
 	if back.Revision = revision; err == nil {
-		revision, err = m.store.PutSecret(ctx, workspace, name, back)
+		revision, err = m.store.PutSecret(ctx, workspace, name, back, bundle.Unchecked)
 	}
 	if err != nil {
 		return secretProblem("%s; the previous value could not be restored: %s", rejection, err)

@@ -39,6 +39,10 @@ type Options struct {
 	Bootstrap *config.Bootstrap
 	Store     *bundle.Store
 	Target    Target
+	// LastGoodFiles returns the documents that the edge last read from files, or fs.ErrNotExist.
+	LastGoodFiles func() (*config.LastGood, error)
+	// Instances returns the instances that the edge knows.
+	Instances func() *federation.Snapshot
 	// Edges returns all edges of the federation, including this one.
 	Edges func() []Edge
 	// KnowsEdges reports whether Edges is complete. Until then, this edge ends no change.
@@ -70,13 +74,12 @@ type Manager struct {
 	log        *slog.Logger
 	metrics    metrics
 	meter      meter
-	path       string // of the last good bundles
-	// fromFolder is the last good set of an edge that used to read files, or nil. It stays active
-	// until a workspace has documents, so that a federation can move to etcd without an outage.
-	fromFolder *config.Documents
+	path       string         // of the last good bundles
+	toImport   *bundle.Bundle // the former files of an edge that follows etcd for the first time, or nil
 
 	snapshot  atomic.Pointer[snapshot]
 	stopWatch atomic.Pointer[context.CancelFunc]
+	broken    atomic.Bool // the watch has failed, and no list has succeeded since
 	keys      atomic.Pointer[bundle.Keys]
 
 	following  sync.Mutex // held while state is replaced
@@ -87,7 +90,9 @@ type Manager struct {
 	ready                chan struct{}
 	markReady            func()
 	wakeReport, wakeSave chan struct{} // 1-buffered
-	planning             chan struct{} // 1-buffered: one plan at a time bounds memory and CPU
+	// planning has a 1-buffered channel for each action. One plan at a time bounds memory and CPU,
+	// and a rollback does not wait for a large diff.
+	planning map[api.Action]chan struct{}
 }
 
 // snapshot is this edge's view of etcd. It is immutable.
@@ -105,7 +110,11 @@ func New(opts Options) (*Manager, error) {
 	m := &Manager{
 		opts: opts, store: opts.Store, self: b.ID, zone: b.Zone, log: opts.Log, path: filepath.Join(b.DataDir, "workspaces.json"),
 		meter: meter{read: opts.Traffic, trials: make(map[string]*trial)},
-		ready: make(chan struct{}), wakeReport: make(chan struct{}, 1), wakeSave: make(chan struct{}, 1), planning: make(chan struct{}, 1),
+		ready: make(chan struct{}), wakeReport: make(chan struct{}, 1), wakeSave: make(chan struct{}, 1),
+		planning: make(map[api.Action]chan struct{}),
+	}
+	for _, action := range []api.Action{api.ActionDiff, api.ActionApply, api.ActionRollback, api.ActionResolve} {
+		m.planning[action] = make(chan struct{}, 1)
 	}
 	m.markReady = sync.OnceFunc(func() { close(m.ready) })
 	m.metrics = newMetrics(opts.Registerer, m)
@@ -114,20 +123,13 @@ func New(opts Options) (*Manager, error) {
 	if err := m.readKeys(); err != nil {
 		return nil, err
 	}
-	if active := opts.Target.Active(); active.Files != nil {
-		m.fromFolder = active
-	}
 	start, err := m.startState()
-	isFirst := errors.Is(err, fs.ErrNotExist) // otherwise fromFolder may be long out of date
-	if err != nil && !isFirst {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		m.log.Warn("the last good documents cannot be used, waiting for etcd", "problem", config.Summary(err))
 	}
 	if err != nil {
-		start = &state{usable: m.fromFolder != nil && isFirst}
+		start, m.toImport = new(state), nil
 		start.documents, _ = config.Merge(nil, nil) // an empty set is valid
-	}
-	if m.fromFolder != nil && start.usable && start.isUnused() {
-		m.log.Warn("keeping the last good documents from files until the first grayfed apply", "config", m.fromFolder.Hash)
 	}
 	m.state.Store(start)
 	return m, nil
@@ -136,6 +138,9 @@ func New(opts Options) (*Manager, error) {
 // startState activates the last good bundles.
 func (m *Manager) startState() (*state, error) {
 	last, err := m.store.ReadLastGood(m.path)
+	if errors.Is(err, fs.ErrNotExist) { // otherwise the files may be long out of date
+		last, err = m.formerFiles()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -191,18 +196,20 @@ func (m *Manager) Run(ctx context.Context) error {
 // The registry logs outages of etcd.
 func (m *Manager) watch(ctx context.Context) {
 	retry := wait.Backoff{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}
-	for broke := true; ctx.Err() == nil; {
+	for m.broken.Store(true); ctx.Err() == nil; {
 		watching, stop := context.WithCancel(ctx)
 		m.stopWatch.Store(&stop)
 		began := time.Now()
 		if view, err := m.store.List(watching); err == nil {
-			m.setView(view, began, broke)
+			m.setView(view, began, m.broken.Load())
+			m.broken.Store(false)
 			_ = m.store.Watch(watching, view, func(view *bundle.View) {
 				retry.Reset()
 				m.setView(view, began, false)
 			})
 		}
-		if broke = watching.Err() == nil; broke {
+		if watching.Err() == nil {
+			m.broken.Store(true)
 			retry.Sleep(ctx)
 		}
 		stop()

@@ -2,7 +2,6 @@ package workspace
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -46,10 +45,12 @@ func startManager(t *testing.T, tune func(*Options)) *Manager {
 	log := slog.New(slog.DiscardHandler)
 	opts := Options{
 		Bootstrap: b, Store: bundle.NewStore(client, "/grayfed"), Target: anyDocuments{}, Analysis: ShareComparison{},
-		Edges:      func() []Edge { return []Edge{{ID: "e2", Zone: "az2", Follows: true}} },
-		KnowsEdges: func() bool { return true },
-		Traffic:    func() map[string]federation.Traffic { return nil },
-		Publish:    func(api.Event) {}, OnChange: func() {}, Now: time.Now, Log: log, Changes: log, Registerer: prometheus.NewRegistry(),
+		Edges:         func() []Edge { return []Edge{{ID: "e2", Zone: "az2", Follows: true}} },
+		Instances:     federation.NewCatalog(federation.CatalogOptions{}).Snapshot,
+		LastGoodFiles: func() (*config.LastGood, error) { return nil, os.ErrNotExist },
+		KnowsEdges:    func() bool { return true },
+		Traffic:       func() map[string]federation.Traffic { return nil },
+		Publish:       func(api.Event) {}, OnChange: func() {}, Now: time.Now, Log: log, Changes: log, Registerer: prometheus.NewRegistry(),
 	}
 	tune(&opts)
 	m, err := New(opts)
@@ -77,8 +78,8 @@ func awaitSnapshot(t *testing.T, m *Manager, what string, done func(*snapshot) b
 	}
 }
 
-// If the earlier write replaced the later one, all edges would take that for a restore of etcd.
-func TestSecretWriteThatIsOvertakenFails(t *testing.T) {
+// If it kept its earlier time, all edges would take the write for a restore of etcd.
+func TestSecretWriteThatIsOvertakenStartsAgain(t *testing.T) {
 	var overtake atomic.Pointer[func()]
 	m := startManager(t, func(o *Options) {
 		o.Now = func() time.Time {
@@ -89,14 +90,16 @@ func TestSecretWriteThatIsOvertakenFails(t *testing.T) {
 			return now
 		}
 	})
+	var first *api.Secret
 	overtake.Store(new(func() {
-		if _, err := m.SetSecret(t.Context(), "a", "token", "later", "bob"); err != nil {
+		var err error
+		if first, err = m.SetSecret(t.Context(), "a", "token", "faster", "bob"); err != nil {
 			t.Error(err)
 		}
 	}))
-	_, err := m.SetSecret(t.Context(), "a", "token", "earlier", "ann")
-	if p, ok := errors.AsType[*api.Problem](err); !ok || p.Type != api.ProblemConflict || m.Secrets("a").Secrets[0].Client != "bob" {
-		t.Errorf("got %v and %+v, want a conflict and the later value", err, m.Secrets("a"))
+	second, err := m.SetSecret(t.Context(), "a", "token", "slower", "ann")
+	if must(t, err); !second.Time.After(first.Time) || m.Secrets("a").Secrets[0].Client != "ann" {
+		t.Errorf("got %+v after %+v", m.Secrets("a"), first)
 	}
 }
 
@@ -106,7 +109,7 @@ func TestNoDecisionBeforeTheEdgesAreKnown(t *testing.T) {
 	var knows atomic.Bool
 	m := startManager(t, func(o *Options) { o.KnowsEdges = func() bool { asked.Add(1); return knows.Load() } })
 	g := &federation.Generation{Workspace: "a", Number: 1, ID: "g1", State: inTrial, Edge: "e2", Rollout: federation.Rollout{Zone: "az1"}}
-	must(t, m.store.Commit(t.Context(), new(bundle.View), g, new(bundle.Bundle)))
+	must(t, m.store.Commit(t.Context(), bundle.Since{}, g, new(bundle.Bundle)))
 	awaitSnapshot(t, m, "the edge has looked at the trial", func(*snapshot) bool { return asked.Load() >= 3 })
 	if stored, err := m.store.Generation(t.Context(), "a", 1); err != nil || stored.State != inTrial {
 		t.Fatalf("got %+v and %v, want the trial", stored, err)

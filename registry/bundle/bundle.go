@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/grayfed/grayfed/federation"
@@ -267,8 +268,14 @@ func decode(data []byte, into any) error {
 	return nil
 }
 
+// ValidTime reports whether a time can be stored. Go parses some times that it cannot write again.
+func ValidTime(t time.Time) bool {
+	_, err := t.MarshalJSON()
+	return err == nil && t.Year() < 9000
+}
+
 // encode returns a struct as JSON with the schema as its first member.
 func encode(value any) string {
-	data, _ := json.Marshal(value) // plain structs always encode
+	data, _ := json.Marshal(value) // plain structs with valid times always encode
 	return `{"schema":` + strconv.Itoa(schema) + "," + string(data[1:])
 }

@@ -108,7 +108,7 @@ func (r *rig) plan(workspace string, state federation.GenerationState, documents
 }
 
 func (r *rig) commit(c *change) error {
-	return r.Commit(r.t.Context(), c.base, &c.Generation, c.current, c.next)
+	return r.Commit(r.t.Context(), Since{c.base.Revision, c.base.Revision}, &c.Generation, c.current, c.next)
 }
 
 // applied commits a generation whose one document has a text.

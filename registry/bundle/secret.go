@@ -34,6 +34,8 @@ type Secret struct {
 func decodeSecret(kv *mvccpb.KeyValue, fingerprint federation.Fingerprint) (s Secret) {
 	if err := decode(kv.Value, &s); err != nil {
 		s = Secret{Err: err}
+	} else if !ValidTime(s.Time) {
+		s = Secret{Err: errors.New("it has an impossible time")}
 	}
 	s.Revision, s.fingerprint = kv.ModRevision, fingerprint
 	return s

@@ -111,10 +111,20 @@ func (s *Store) reader(ctx context.Context, prefix string) reader {
 	}
 }
 
+// Since has the revisions up to which a write's validation has seen the pointers of all workspaces,
+// and the secrets of its own. The write fails with [ErrConflict] if any of them is newer.
+type Since struct{ Pointers, Secrets int64 }
+
+// Unchecked is a revision for [Since] that nothing is newer than.
+const Unchecked = 1 << 62
+
+func (s *Store) secretsUnchanged(workspace string, revision int64) clientv3.Cmp {
+	return clientv3.Compare(clientv3.ModRevision(s.secrets+workspace+"/"), "<", revision+1).WithPrefix()
+}
+
 // Commit makes g its workspace's pointer, and stores what it needs of bundles: all that stored
-// lacks. It returns [ErrConflict] if any pointer was written after base was read, because g was
-// validated together with all workspaces. After any error except [ErrInDoubt], no pointer has changed.
-func (s *Store) Commit(ctx context.Context, base *View, g *federation.Generation, stored *Bundle, bundles ...*Bundle) error {
+// lacks. After any error except [ErrInDoubt], no pointer has changed.
+func (s *Store) Commit(ctx context.Context, since Since, g *federation.Generation, stored *Bundle, bundles ...*Bundle) error {
 	last, err := s.upload(ctx, stored, bundles)
 	if err != nil {
 		return err
@@ -125,7 +135,7 @@ func (s *Store) Commit(ctx context.Context, base *View, g *federation.Generation
 	defer cancel()
 	inDoubt := false
 	for retry := backoff(); ; inDoubt = true {
-		resp, err := s.txn(ctx, []clientv3.Cmp{s.pointersUnchanged(base.Revision)}, last...)
+		resp, err := s.txn(ctx, []clientv3.Cmp{s.pointersUnchanged(since.Pointers), s.secretsUnchanged(g.Workspace, since.Secrets)}, last...)
 		switch {
 		case err == nil && resp.Succeeded:
 			return nil
@@ -211,12 +221,12 @@ func (s *Store) putGeneration(g *federation.Generation) []clientv3.Op {
 // [ErrConflict] if the pointer is no longer from.
 func (s *Store) Advance(ctx context.Context, from *Pointer, next *federation.Generation) error {
 	unchanged := clientv3.Compare(clientv3.ModRevision(s.pointers+next.Workspace), "=", from.Revision)
-	_, err := s.writeIf(ctx, unchanged, s.putGeneration(next)...)
+	_, err := s.writeIf(ctx, []clientv3.Cmp{unchanged}, s.putGeneration(next)...)
 	return err
 }
 
-func (s *Store) writeIf(ctx context.Context, condition clientv3.Cmp, then ...clientv3.Op) (revision int64, err error) {
-	resp, err := s.txn(ctx, []clientv3.Cmp{condition}, then...)
+func (s *Store) writeIf(ctx context.Context, conditions []clientv3.Cmp, then ...clientv3.Op) (revision int64, err error) {
+	resp, err := s.txn(ctx, conditions, then...)
 	switch {
 	case isRejection(err):
 		return 0, fmt.Errorf("write to etcd: %w", err)
@@ -266,6 +276,8 @@ func decodeGeneration(workspace string, data []byte) (*federation.Generation, er
 		return nil, fmt.Errorf("it belongs to workspace %s", federation.Quote(g.Workspace))
 	case g.State.Rank() == 0:
 		return nil, fmt.Errorf("it has the unknown state %s", federation.Quote(string(g.State)))
+	case !ValidTime(g.Time) || !ValidTime(g.CommitTime):
+		return nil, errors.New("it has an impossible time")
 	case g.Number < 1 || g.Number > 1<<53:
 		return nil, fmt.Errorf("it has the generation %d", g.Number)
 	case slices.ContainsFunc([]string{g.Bundle, g.PreviousBundle}, invalid):
@@ -281,8 +293,13 @@ func (s *Store) PutReport(ctx context.Context, workspace, edge string, r *Report
 }
 
 // PutSecret stores a secret. It returns [ErrConflict] unless the key's revision is still
-// secret.Revision, which is 0 for a new one.
-func (s *Store) PutSecret(ctx context.Context, workspace, name string, secret Secret) (revision int64, err error) {
+// secret.Revision, which is 0 for a new one, and the workspace's pointer and other secrets are not
+// newer than the revision since.
+func (s *Store) PutSecret(ctx context.Context, workspace, name string, secret Secret, since int64) (revision int64, err error) {
 	key := s.secrets + workspace + "/" + name
-	return s.writeIf(ctx, clientv3.Compare(clientv3.ModRevision(key), "=", secret.Revision), clientv3.OpPut(key, encode(secret)))
+	return s.writeIf(ctx, []clientv3.Cmp{
+		clientv3.Compare(clientv3.ModRevision(key), "=", secret.Revision),
+		clientv3.Compare(clientv3.ModRevision(s.pointers+workspace), "<", since+1),
+		s.secretsUnchanged(workspace, since),
+	}, clientv3.OpPut(key, encode(secret)))
 }

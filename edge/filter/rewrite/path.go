@@ -3,8 +3,6 @@ package rewrite
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,17 +73,9 @@ func (w *rewriter) compileRegex(wrong *problems, r *Replacement) {
 		wrong.add(field, federation.Quote(r.From), fmt.Sprintf("an expression of 1 to %d bytes", MaxRegexLength))
 		return
 	}
-	// Parse it alone first: within parentheses, "a)|(b" would be valid.
-	_, err := syntax.Parse(r.From, syntax.Perl)
-	if err == nil {
-		w.regex, err = regexp.Compile(`\A(?:` + r.From + `)\z`)
-	}
-	if err != nil {
-		reason := err.Error()
-		if e, ok := errors.AsType[*syntax.Error](err); ok {
-			reason = e.Code.String()
-		}
-		wrong.add(field, federation.Quote(r.From), "a valid RE2 expression ("+reason+")")
+	var err error
+	if w.regex, err = route.CompileWhole(r.From); err != nil {
+		wrong.add(field, federation.Quote(r.From), err.Error())
 		return
 	}
 	field = "rewrite.regex.to"
