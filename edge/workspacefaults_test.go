@@ -198,6 +198,27 @@ func fromFolder(text string) func(*fleet, *config.Bootstrap) {
 	}
 }
 
+func TestFormerFilesAreNeverDropped(t *testing.T) {
+	f := startFleet(t, 1)
+	at := f.edges[0]
+	at.apply("shop", f.route("a", "shop"))
+	p := f.nextSettings()
+	fromFolder("file")(f, p)
+	f.edges = append(f.edges, start(t, p))
+	f.awaitMembers(2)
+	f.edges[1].stop()
+	p.Documents, p.DocumentsInEtcd = "", true
+
+	for range 2 { // the route a is in both
+		f.restart(1).says("cannot be imported", "workspace shop")
+		f.expect("b", "file", f.edges[1])
+	}
+	f.awaitMembers(2)
+	at.change("shop", api.ActionApply, api.Proposal{Files: proposal(f.route("c", "shop")).Files, Prune: true})
+	f.await("b", "file")
+	f.expect("c", "shop")
+}
+
 func TestMoveFromFilesToEtcd(t *testing.T) {
 	f := startFleet(t, 2, fromFolder("${secret:token}"))
 	f.edges[0].refuses("shop", api.ActionApply, proposal(f.route("a", "etcd")), api.ProblemFolder, "documents: etcd")

@@ -193,3 +193,11 @@ func TestSmallInputsStaySmall(t *testing.T) {
 		}
 	}
 }
+
+func TestRouteReturnsToAnEmptySet(t *testing.T) {
+	const text = "- { id: a, upstream: 'http://x' }\n"
+	first := merge(t, nil, text)
+	if again := merge(t, merge(t, first, "[]\n"), text); again.Hash != first.Hash || again.Warnings != nil {
+		t.Errorf("got %s and %v, want %s", again.Hash, again.Warnings, first.Hash)
+	}
+}

@@ -38,7 +38,7 @@ func (d *Documents) replaceRoutes(documents []Document) *Documents {
 	start, removed, added := differing(d.sources, documents, func(s *source, d *Document) bool {
 		return s.text == d.Text && s.Ref == d.Ref && s.workspace == d.Workspace
 	})
-	if d.links == nil || len(removed)+len(added) > maxReplaced ||
+	if d.links == nil || len(documents) == 0 || len(removed)+len(added) > maxReplaced ||
 		slices.ContainsFunc(added, func(d Document) bool { return d.Kind != KindRoute }) ||
 		slices.ContainsFunc(removed, func(s source) bool { return !d.isSelfContained(s.doc) }) {
 		return nil

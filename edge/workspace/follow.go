@@ -81,7 +81,7 @@ func (s *state) follows(view *bundle.View) bool {
 // follow keeps the state equal to the snapshot. Each second it reads key and secret files again.
 // It retries rejected bundles at growing intervals, because a missing file or chunk may appear.
 func (m *Manager) follow(ctx context.Context) {
-	m.importFiles(ctx)
+	var notImported string
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	retry := wait.Backoff{First: 20 * time.Millisecond, Max: 500 * time.Millisecond}
@@ -94,6 +94,10 @@ func (m *Manager) follow(ctx context.Context) {
 			}
 			retry.Reset()
 			ticks, retryAt = 0, 1
+		}
+		if err := m.importFiles(ctx); err != nil && err.Error() != notImported && ctx.Err() == nil {
+			notImported = err.Error()
+			m.log.Warn("documents from files cannot be imported into etcd, keeping them and trying again", "problem", config.Summary(err))
 		}
 		select {
 		case <-ctx.Done():
@@ -172,6 +176,8 @@ func (m *Manager) load(ctx context.Context, name string, w *status, reread bool)
 	case p.Err != nil:
 		w.err = p.Err
 		return nil, nil //nolint:nilerr // the result's error is only for an etcd that does not answer
+	case w.isFromFiles():
+		return nil, nil
 	case hash != w.Bundle.Hash && p.Precedes(&w.Pointer):
 		w.err, w.held = errBackwards(name, &p.Generation, w.Generation), true
 		return nil, nil

@@ -74,8 +74,7 @@ type Manager struct {
 	log        *slog.Logger
 	metrics    metrics
 	meter      meter
-	path       string         // of the last good bundles
-	toImport   *bundle.Bundle // the former files of an edge that follows etcd for the first time, or nil
+	path       string // of the last good bundles
 
 	snapshot  atomic.Pointer[snapshot]
 	stopWatch atomic.Pointer[context.CancelFunc]
@@ -124,12 +123,18 @@ func New(opts Options) (*Manager, error) {
 		return nil, err
 	}
 	start, err := m.startState()
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	isDamaged := err != nil && !errors.Is(err, fs.ErrNotExist)
+	if isDamaged {
 		m.log.Warn("the last good documents cannot be used, waiting for etcd", "problem", config.Summary(err))
 	}
 	if err != nil {
-		start, m.toImport = new(state), nil
+		start = &state{workspaces: make(map[string]*status)}
 		start.documents, _ = config.Merge(nil, nil) // an empty set is valid
+	}
+	if !isDamaged && start.workspace(api.DefaultWorkspace).Pointer.Number == 0 { // otherwise the files may be long out of date
+		if err := m.addFormerFiles(start); err != nil {
+			return nil, fmt.Errorf("move the last good documents from files to etcd (to start without them, remove documents.json from data_dir): %w", err)
+		}
 	}
 	m.state.Store(start)
 	return m, nil
@@ -138,9 +143,6 @@ func New(opts Options) (*Manager, error) {
 // startState activates the last good bundles.
 func (m *Manager) startState() (*state, error) {
 	last, err := m.store.ReadLastGood(m.path)
-	if errors.Is(err, fs.ErrNotExist) { // otherwise the files may be long out of date
-		last, err = m.formerFiles()
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -117,3 +117,14 @@ func TestNoDecisionBeforeTheEdgesAreKnown(t *testing.T) {
 	knows.Store(true)
 	awaitSnapshot(t, m, "the trial is reverted", func(snap *snapshot) bool { return snap.Workspace("a").Pointer.State == reverted })
 }
+
+// Such an edge would be ready, and answer every request with 404.
+func TestEdgeDoesNotStartWithoutItsFormerFiles(t *testing.T) {
+	_, err := New(Options{
+		Bootstrap: &config.Bootstrap{DataDir: t.TempDir()}, Store: bundle.NewStore(nil, "/grayfed"), Registerer: prometheus.NewRegistry(),
+		LastGoodFiles: func() (*config.LastGood, error) { return nil, os.ErrPermission },
+	})
+	if err == nil || !strings.Contains(err.Error(), "documents.json") {
+		t.Errorf("got %v", err)
+	}
+}
