@@ -295,7 +295,7 @@ func TestTrialSurvivesAnOutageOfEtcd(t *testing.T) {
 	})
 	f.cables[0].cut()
 	f.cables[1].cut()
-	<-time.After(time.Until(overdue)) // the length of the outage
+	time.Sleep(time.Until(overdue)) // the outage must outlast the trial and its timeout
 	f.reconnect(0)
 	f.reconnect(1)
 	at.ends("shop", number, federation.GenerationApplied, "zone az1 ran it")

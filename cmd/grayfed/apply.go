@@ -99,7 +99,8 @@ func newResolveCommand() *cobra.Command {
 		Short: "Decide between the edges and etcd after a restore",
 		Long: `If etcd was restored from a backup, edges keep their newer documents and secrets, and accept no
 change of the workspace. They also keep their documents if a pointer or bundle in etcd is broken.
-grayfed get workspaces shows that. This command ends it with a new generation:
+grayfed get workspaces shows that. This command ends it with a new generation. It shows the
+difference first, and asks if it runs in a terminal.
 
   --use edges   writes what this edge runs to etcd
   --use etcd    has all edges run what etcd has; their newer documents and secrets are lost

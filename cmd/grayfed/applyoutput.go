@@ -217,22 +217,12 @@ func destinationText(d api.Destination) string {
 	return text
 }
 
-// edgesThatAre returns the ids of the edges with a status.
-func edgesThatAre(status string, edges []api.EdgeProgress) (ids []string) {
-	for _, e := range edges {
-		if e.Status == status {
-			ids = append(ids, e.Edge)
-		}
-	}
-	return ids
-}
-
 // progressText describes a generation in progress.
 func progressText(p *api.Progress) string {
 	if p.State == federation.GenerationTrial {
 		return "zone " + p.Zone + ": " + p.Comparison
 	}
-	return fmt.Sprintf("generation %d is %s, waiting for %s", p.Number, p.State, cmp.Or(strings.Join(edgesThatAre(api.EdgeWaiting, p.Edges), ", "), "etcd"))
+	return fmt.Sprintf("generation %d is %s, waiting for %s", p.Number, p.State, cmp.Or(strings.Join(api.EdgesThatAre(api.EdgeWaiting, "", p.Edges), ", "), "etcd"))
 }
 
 // resultText says what the edges run after a generation is done.
@@ -248,7 +238,7 @@ func resultText(p *api.Progress, took time.Duration) string {
 		text = p.Reason + "\n" + text
 	}
 	if len(p.Edges) > 0 {
-		text += " on " + count(len(edgesThatAre(api.EdgeCurrent, p.Edges)), "edge")
+		text += " on " + count(len(api.EdgesThatAre(api.EdgeCurrent, "", p.Edges)), "edge")
 	}
 	text += fmt.Sprintf(", after %s\n", took.Round(time.Millisecond))
 	for _, line := range edgeNotes(p.Edges) {

@@ -71,7 +71,7 @@ func workspacesTable(list *api.Workspaces) string {
 		}
 		return []string{
 			w.Name, strconv.FormatInt(w.Generation, 10), short(w.Bundle), strconv.Itoa(w.Documents), newest,
-			fmt.Sprintf("%d of %d", len(edgesThatAre(api.EdgeCurrent, g.Edges)), len(g.Edges)), at, g.Author,
+			fmt.Sprintf("%d of %d", len(api.EdgesThatAre(api.EdgeCurrent, "", g.Edges)), len(g.Edges)), at, g.Author,
 		}
 	})
 	head := []string{"WORKSPACE", "GENERATION", "BUNDLE", "DOCUMENTS", "NEWEST", "EDGES", "TIME", "AUTHOR"}

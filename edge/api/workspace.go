@@ -183,6 +183,16 @@ type EdgeProgress struct {
 	Error      string `json:"error,omitempty"`
 }
 
+// EdgesThatAre returns the ids of the edges with a status, in a zone or, for "", in all.
+func EdgesThatAre(status, zone string, edges []EdgeProgress) (ids []string) {
+	for _, e := range edges {
+		if e.Status == status && (zone == "" || e.Zone == zone) {
+			ids = append(ids, e.Edge)
+		}
+	}
+	return ids
+}
+
 // Workspaces is the response to GET /v1/workspaces.
 type Workspaces struct {
 	Workspaces []Workspace `json:"workspaces"`

@@ -36,7 +36,7 @@ func (m *Manager) progress(snap *snapshot, workspace string) api.Progress {
 	case federation.GenerationTrial:
 		_, p.Comparison, _ = judge(w, edges, m.opts.Analysis)
 	case federation.GenerationReverted:
-		p.Done = edgesThatAre(api.EdgeWaiting, "", p.Edges) == nil || time.Since(snap.since[workspace]) > revertGrace
+		p.Done = api.EdgesThatAre(api.EdgeWaiting, "", p.Edges) == nil || time.Since(snap.since[workspace]) > revertGrace
 	default:
 		p.Done = !p.InProgress()
 	}

@@ -45,16 +45,6 @@ func edgeProgress(w *bundle.Workspace, edges []Edge) []api.EdgeProgress {
 	return all
 }
 
-// edgesThatAre returns the ids of the edges with a status, in a zone or, for "", in all.
-func edgesThatAre(status, zone string, edges []api.EdgeProgress) (ids []string) {
-	for _, e := range edges {
-		if e.Status == status && (zone == "" || e.Zone == zone) {
-			ids = append(ids, e.Edge)
-		}
-	}
-	return ids
-}
-
 // decide returns the next state of a generation in progress, or nil if it stays. reachable is how
 // long it has had its state while etcd has answered without a break.
 func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis Analysis) *federation.Generation {
@@ -72,7 +62,7 @@ func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis
 	if g.State == federation.GenerationTrial {
 		zone = g.Zone
 	}
-	silent := append(edgesThatAre(api.EdgeWaiting, zone, progress), edgesThatAre(api.EdgeHeld, zone, progress)...)
+	silent := append(api.EdgesThatAre(api.EdgeWaiting, zone, progress), api.EdgesThatAre(api.EdgeHeld, zone, progress)...)
 	timedOut := len(silent) > 0 && reachable >= time.Duration(g.Timeout)
 	if timedOut && !g.KeepOnTimeout {
 		return become(federation.GenerationReverted, "edge %s did not confirm it within %s", strings.Join(silent, ", "), time.Duration(g.Timeout))
@@ -85,7 +75,7 @@ func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis
 		return &g
 	}
 	harmful, summary, measured := judge(w, edges, analysis)
-	switch runs := len(edgesThatAre(api.EdgeCurrent, zone, progress)) > 0; {
+	switch runs := len(api.EdgesThatAre(api.EdgeCurrent, zone, progress)) > 0; {
 	case harmful:
 		return become(federation.GenerationReverted, "zone %s got worse: %s", zone, summary)
 	case !runs && (len(silent) == 0 || timedOut):
