@@ -27,6 +27,11 @@ func (s Selector) Matches(i *Instance) bool {
 	return true
 }
 
+// Equal reports whether two selectors have the same version and tags.
+func (s Selector) Equal(other Selector) bool {
+	return s.Version == other.Version && maps.Equal(s.Tags, other.Tags)
+}
+
 // String returns the selector as "version=v2,track=canary", "all" for the zero Selector.
 func (s Selector) String() string {
 	var words []string
@@ -59,6 +64,49 @@ type Release struct {
 	Fallback Fallback            `json:"fallback"`
 	// Paused sends tagged requests to the baseline, with the reason release-paused.
 	Paused bool `json:"paused,omitempty"`
+}
+
+// Closure is why tags do not reach a release.
+type Closure uint8
+
+// The closures.
+const (
+	ReleaseOpen Closure = iota
+	// ReleaseNotReady: instances that the document requires are missing.
+	ReleaseNotReady
+	// ReleaseAborted: the release was taken back.
+	ReleaseAborted
+)
+
+// Promotion makes the subset of a complete release the baseline of a service, for as long as the
+// service's document names an older one.
+type Promotion struct {
+	Baseline Selector   `json:"baseline"`
+	Replaces []Selector `json:"replaces"`
+}
+
+// Overrides reports whether the promotion replaces a declared baseline.
+func (p Promotion) Overrides(declared Selector) bool {
+	return slices.ContainsFunc(p.Replaces, declared.Equal)
+}
+
+// ReleaseStates is what the states of releases mean for routing. It is immutable.
+type ReleaseStates struct {
+	Closed     map[string]Closure     // by release
+	Promotions map[string][]Promotion // by service, the newest first
+}
+
+// Baseline returns the selector of a service's baseline, or nil if it has none.
+func (r ReleaseStates) Baseline(s *Service) *Selector {
+	if s == nil || s.Baseline == nil {
+		return nil
+	}
+	for _, p := range r.Promotions[s.Name] {
+		if p.Overrides(*s.Baseline) {
+			return &p.Baseline
+		}
+	}
+	return s.Baseline
 }
 
 // Service is the operator's configuration of a service.

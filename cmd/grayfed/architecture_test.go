@@ -23,6 +23,7 @@ var mayImport = map[string][]string{
 	"federation/clients":       {},
 	"federation/wait":          {},
 	"federation/guard":         {},
+	"federation/rollout":       {"federation", "github.com/cespare/xxhash/v2"},
 	"federation/gossip":        {"federation", "federation/consistency", "federation/wait", "federation/guard", "github.com/hashicorp/memberlist", "github.com/hashicorp/go-msgpack"},
 	"registry":                 {"federation", "federation/wait", "registry/disk", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
 	"registry/bundle":          {"federation", "federation/wait", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
@@ -54,7 +55,7 @@ var mayImport = map[string][]string{
 	"edge/admission": {"federation", "federation/wait"},
 	"edge/observe":   {"edge/exchange", "federation", "federation/wait"},
 	"edge/config":    {"federation", "edge/route", "edge/exchange", "edge/filter", "edge/filter/*", "edge/forward/policy", "edge/balance", "edge/breaker", "edge/admission", "go.yaml.in/yaml/v3"},
-	"edge/api":       {"federation"},
+	"edge/api":       {"federation", "federation/rollout"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
 	"edge/admin":          {"edge/api", "edge/certs", "edge/config", "edge/workspace", "edge/exchange", "edge/codec", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
@@ -96,7 +97,7 @@ var mayImport = map[string][]string{
 }
 
 // pure packages decide; they measure and trace nothing.
-var pure = []string{"federation", "federation/clients", "federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "edge/codec", "edge/http1", "edge/http2", "edge/route", "edge/filter/rewrite", "edge/balance", "failover"}
+var pure = []string{"federation", "federation/rollout", "federation/clients", "federation/guard", "edge/exchange", "edge/socket", "edge/tunnel", "edge/codec", "edge/http1", "edge/http2", "edge/route", "edge/filter/rewrite", "edge/balance", "failover"}
 
 // everywhere else, evidence is free.
 var evidence = []string{"github.com/prometheus/client_golang", "go.opentelemetry.io/otel"}

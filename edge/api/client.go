@@ -172,16 +172,6 @@ func (c *Client) Update(ctx context.Context, key federation.Key, u federation.In
 	return call[Instance](ctx, c, http.MethodPatch, instancePath(key), u, o)
 }
 
-// Releases lists the releases.
-func (c *Client) Releases(ctx context.Context) (*Releases, error) {
-	return get[Releases](ctx, c, "/v1/releases")
-}
-
-// Release returns one release. Status 404: no document names it.
-func (c *Client) Release(ctx context.Context, name string) (*Release, error) {
-	return get[Release](ctx, c, "/v1/releases/"+url.PathEscape(name))
-}
-
 // Routes lists the active routes.
 func (c *Client) Routes(ctx context.Context) (*Routes, error) {
 	return get[Routes](ctx, c, "/v1/routes")

@@ -2,30 +2,6 @@ package api
 
 import "github.com/grayfed/grayfed/federation"
 
-// Releases is the response to GET /v1/releases.
-type Releases struct {
-	Revision int64     `json:"revision"`
-	Releases []Release `json:"releases"` // by name
-}
-
-// Release is the response to GET /v1/releases/{name}. Its name is the release tag.
-type Release struct {
-	Name     string              `json:"name"`
-	Fallback federation.Fallback `json:"fallback"` // strict or permissive
-	Paused   bool                `json:"paused"`
-	// Services has the release's instances by service name.
-	Services map[string]Canaries `json:"services"`
-}
-
-// Canaries are the instances that a release selects in one service.
-type Canaries struct {
-	federation.Selector
-	Instances int `json:"instances"`
-	Usable    int `json:"usable"`
-	// Zones counts the usable instances in each zone that has any instance.
-	Zones map[string]int `json:"zones"`
-}
-
 // Routes is the response to GET /v1/routes.
 type Routes struct {
 	Config string  `json:"config"` // hash of the documents

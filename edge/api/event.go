@@ -48,6 +48,9 @@ const (
 	// EventWorkspaceChanged: Generation of Workspace has the new state Status. Detail has the
 	// message, or why it was reverted.
 	EventWorkspaceChanged EventType = "workspace.changed"
+	// EventReleaseChanged: Release has a new Generation, with the phase Status. Detail has the
+	// percentage and the reason.
+	EventReleaseChanged EventType = "release.changed"
 	// EventSecretChanged: the secret in Detail was set or deleted, as Status says.
 	EventSecretChanged EventType = "secret.changed"
 	// EventSettingsRejected: edge.yaml was invalid at a reload; Detail has what is wrong.
@@ -88,7 +91,8 @@ type Event struct {
 	// Stamp identifies the reported write, and SupersededBy the write that won over it.
 	Stamp        federation.Stamp `json:"stamp,omitzero"`
 	SupersededBy federation.Stamp `json:"superseded_by,omitzero"`
-	// Workspace, Generation and Author are set for changes of documents in etcd.
+	// Generation and Author are set for changes of a Release, and of the documents of a Workspace.
+	Release    string `json:"release,omitempty"`
 	Workspace  string `json:"workspace,omitempty"`
 	Generation int64  `json:"generation,omitempty"`
 	Author     string `json:"author,omitempty"`

@@ -27,6 +27,8 @@ const (
 	ProblemNotReady     ProblemType = "urn:grayfed:problem:not-ready"     // 503: of /readyz; Detail has the reason
 	ProblemNoInstance   ProblemType = "urn:grayfed:problem:no-instance"   // 404: the instance is not registered
 	ProblemNoRelease    ProblemType = "urn:grayfed:problem:no-release"    // 404: no such release
+	ProblemReleaseState ProblemType = "urn:grayfed:problem:release-state" // 409: the command does not fit the release's state; Detail names those that do
+	ProblemRisk         ProblemType = "urn:grayfed:problem:risk"          // 409: Risks must be accepted first
 	ProblemSubscribers  ProblemType = "urn:grayfed:problem:subscribers"   // 503: too many open event streams
 	ProblemDocuments    ProblemType = "urn:grayfed:problem:documents"     // 422: Problems names the mistakes in documents
 	ProblemChanged      ProblemType = "urn:grayfed:problem:changed"       // 409: Generation was faster, or is in progress
@@ -46,6 +48,8 @@ type Problem struct {
 	Title  string      `json:"title"`
 	Status int         `json:"status"`
 	Detail string      `json:"detail,omitempty"`
+	// Risks are those of a change that the caller has not accepted.
+	Risks []Risk `json:"risks,omitempty"`
 	// Instance is the path that was asked for.
 	Instance string `json:"instance,omitempty"`
 	// Errors lists the invalid fields of the body, the path or the header.

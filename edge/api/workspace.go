@@ -42,6 +42,8 @@ type Proposal struct {
 	Use string `json:"use,omitempty"`
 	// IfGeneration, if set, is the [Plan.Generation] that the workspace must still be at.
 	IfGeneration *int64 `json:"if_generation,omitempty"`
+	// Accept names the kinds of [Risk] that the caller accepts.
+	Accept []RiskKind `json:"accept,omitempty"`
 	// Requests are sample requests for [Plan.Reroutes], in addition to those made from the routes.
 	Requests []ExplainRequest `json:"requests,omitempty"`
 	federation.Origin
@@ -91,7 +93,28 @@ type Plan struct {
 	Reroutes []Reroute     `json:"reroutes"`
 	Rerouted int           `json:"rerouted"`
 	Warnings []FileProblem `json:"warnings"`
+	// Risks must be in [Proposal.Accept], or an apply is refused. A rollback or resolve only lists them.
+	Risks []Risk `json:"risks,omitempty"`
 }
+
+// Risk is a change that is valid, but hurts unless it is meant.
+type Risk struct {
+	Kind RiskKind `json:"kind"`
+	FileProblem
+}
+
+// RiskKind is the type of a [Risk].
+type RiskKind string
+
+// The kinds of risks.
+const (
+	// RiskOlderBaseline: a Service document brings back a baseline that a release has replaced.
+	RiskOlderBaseline RiskKind = "older-baseline"
+	// RiskNoInstances: a release with steps selects none of a service's instances.
+	RiskNoInstances RiskKind = "no-instances"
+	// RiskMovedUsers: a release in progress identifies users differently, so some change sides.
+	RiskMovedUsers RiskKind = "moved-users"
+)
 
 // The types of a [Difference].
 const (

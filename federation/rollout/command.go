@@ -1,0 +1,188 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Command is what an operator tells a release.
+type Command string
+
+// The commands.
+const (
+	CommandStart   Command = "start"
+	CommandPromote Command = "promote"
+	CommandPause   Command = "pause"
+	CommandResume  Command = "resume"
+	CommandAbort   Command = "abort"
+)
+
+// Commands returns the commands that change something in this state. An abort is accepted always.
+func (s State) Commands(spec *Spec) []Command {
+	switch phase, outdated := s.Phase(), s.Outdated(spec); {
+	case phase == Paused:
+		return []Command{CommandResume, CommandPromote, CommandAbort}
+	case phase.InProgress():
+		return []Command{CommandPromote, CommandPause, CommandAbort}
+	case phase == Aborted && !outdated:
+		return []Command{CommandStart}
+	case len(spec.Steps) > 0 && (phase == Idle || outdated):
+		return []Command{CommandStart, CommandAbort}
+	}
+	return []Command{CommandAbort}
+}
+
+// Allows returns an error if a command does not fit the state. The error names those that do.
+func (s State) Allows(spec *Spec, command Command) error {
+	fit := s.Commands(spec)
+	if command == CommandAbort || slices.Contains(fit, command) {
+		return nil
+	}
+	var names []string
+	for _, c := range fit {
+		names = append(names, string(c))
+	}
+	state := string(s.Phase())
+	if c := s.Latest(); c.Generation > 0 {
+		state += fmt.Sprintf(" since %s (%s: %s)", c.Time.Format(time.RFC3339), c.Author, c.Reason)
+	}
+	if len(spec.Steps) == 0 {
+		state += ", and its document has no steps"
+	}
+	return fmt.Errorf("release %s is %s, so %s does not fit; these commands do: %s", spec.Name, state, command, strings.Join(names, ", "))
+}
+
+// with returns the state after one more change of its run. reason applies if the cause has none.
+func (s State) with(action string, phase Phase, percent float64, by Cause, reason string) State {
+	s.Generation++
+	by.Reason = cmp.Or(by.Reason, reason)
+	history := append(s.History(), Change{Generation: s.Generation, Action: action, Phase: phase, Percent: percent, Cause: by})
+	s.Run.History = history[max(0, len(history)-MaxHistory):]
+	return s
+}
+
+// Start begins a new run. For a release without steps, it only ends an abort.
+func (s State) Start(spec *Spec, by Cause) State {
+	phase := Waiting
+	if len(spec.Steps) == 0 {
+		phase = Idle
+	}
+	next := s.with(string(CommandStart), phase, 0, by, "started on request")
+	// The clock of another edge may be ahead. A start must still outlast the abort before it.
+	started := later(by.Time, s.Run.Started.Add(1))
+	if s.Abort != nil {
+		started = later(started, s.Abort.Covers.Add(1))
+	}
+	next.Release = spec.Name
+	next.Run = Run{
+		Started: started, Services: spec.Services, Measured: later(by.Time, s.Run.Measured.Add(1)), StepBegan: by.Time,
+		Promotions: newestOfEachService(s.Promotions()), History: next.Run.History,
+	}
+	return next
+}
+
+func later(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return b
+	}
+	return a
+}
+
+// Pause holds the current percentage.
+func (s State) Pause(by Cause) State {
+	return s.with(string(CommandPause), Paused, s.Latest().Percent, by, "paused on request")
+}
+
+// Resume continues a paused release. The pause does not count towards the step's time.
+func (s State) Resume(by Cause) State {
+	paused, phase := s.Latest(), Running
+	if paused.Percent == 0 {
+		phase = Waiting
+	}
+	s.Run.StepBegan = s.Run.StepBegan.Add(max(0, by.Time.Sub(s.pausedAt())))
+	return s.with(string(CommandResume), phase, paused.Percent, by, "resumed on request")
+}
+
+// pausedAt returns when the step's time stopped, if the release is paused.
+func (s State) pausedAt() (at time.Time) {
+	for _, c := range slices.Backward(s.Run.History) {
+		if c.Phase != Paused || c.Time.Before(s.Run.StepBegan) {
+			break
+		}
+		at = c.Time
+	}
+	return later(at, s.Run.StepBegan)
+}
+
+// Advance raises the percentage, and completes the release at 100. Without a client, the edges have
+// decided it. baselines are needed to complete.
+func (s State) Advance(percent float64, baselines Baselines, by Cause) State {
+	action, phase := "step", Running
+	if percent >= 100 {
+		action, phase = "complete", Complete
+		s.Run.Promotions = append(slices.Clip(s.Run.Promotions), baselines.promote(s, by.Time)...)
+	}
+	if by.Client != "" {
+		action = string(CommandPromote)
+	}
+	s.Run.StepBegan = by.Time
+	return s.with(action, phase, percent, by, "promoted on request")
+}
+
+// Follow returns the state of a release in progress after its document has changed, and whether it
+// differs. spec is nil if the document is gone. Other subsets begin again at the first step. Other
+// steps, users and analysis need no change: they apply from the current percentage on.
+func (s State) Follow(spec *Spec, by Cause) (State, bool) {
+	switch phase := s.Phase(); {
+	case !phase.InProgress():
+	case spec == nil || len(spec.Steps) == 0:
+		return s.with("stop", Idle, 0, by, "its document was removed, or has no steps any more"), true
+	case s.Outdated(spec):
+		if phase != Paused {
+			phase = Waiting
+		}
+		s.Run.Services, s.Run.Measured, s.Run.StepBegan = spec.Services, later(by.Time, s.Run.Measured.Add(1)), by.Time
+		return s.with("restart", phase, 0, by, "its document selects other instances, so it begins again at the first step"), true
+	}
+	return s, false
+}
+
+// Aborted returns the state after an abort. An operator's abort also ends the runs that this edge
+// has not learned of. A decision of the edges, which has no client, ends only the run it judged.
+func (s State) Aborted(spec *Spec, by Cause) State {
+	abort := Abort{Covers: s.Run.Started, Services: spec.Services}
+	if s.aborted() && !s.Outdated(spec) {
+		abort = *s.Abort
+	} else {
+		s.Generation++
+		by.Reason = cmp.Or(by.Reason, "aborted on request")
+		abort.Change = Change{Generation: s.Generation, Action: string(CommandAbort), Phase: Aborted, Cause: by}
+		abort.KeepsBaseline = s.Phase() == Complete && s.Outdated(spec) || s.aborted() && s.Abort.KeepsBaseline
+	}
+	if by.Client != "" {
+		abort.Covers = later(abort.Covers, by.Time)
+	}
+	if s.aborted() {
+		abort.Covers = later(abort.Covers, s.Abort.Covers.Add(1))
+	}
+	s.Release, s.Abort = spec.Name, &abort
+	return s
+}
+
+// Rival returns another release in progress that covers one of the services, or "".
+func Rival(spec *Spec, states map[string]State) (release, service string) {
+	for name, other := range states {
+		if name == spec.Name || !other.Phase().InProgress() {
+			continue
+		}
+		for shared := range other.Run.Services {
+			if _, covers := spec.Services[shared]; covers && (release == "" || name+"/"+shared < release+"/"+service) {
+				release, service = name, shared
+			}
+		}
+	}
+	return release, service
+}

@@ -1,0 +1,218 @@
+package rollout
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/grayfed/grayfed/federation"
+)
+
+// Phase is how far a release has come.
+type Phase string
+
+// The phases.
+const (
+	Idle     Phase = "idle"     // not started; only tags reach it
+	Waiting  Phase = "waiting"  // started; the first step has not begun
+	Running  Phase = "running"  // a share of users gets it, and the share grows
+	Paused   Phase = "paused"   // the share stays; the analysis can still abort it
+	Complete Phase = "complete" // its subsets are the baselines
+	Aborted  Phase = "aborted"  // nobody gets it, not even by tag
+)
+
+// InProgress reports whether the phase is between a start and an end.
+func (p Phase) InProgress() bool { return p == Waiting || p == Running || p == Paused }
+
+// State is what happened to a release, apart from its document. It is immutable, and its JSON is
+// stored in etcd and sent between edges.
+//
+// Its two parts merge separately. The run changes only by compare-and-swap in etcd. An abort needs
+// no agreement: it ends every run that was started before it, whatever that run did meanwhile.
+type State struct {
+	Release string `json:"release"`
+	// Generation grows with each change.
+	Generation uint64 `json:"generation"`
+	Run        Run    `json:"run,omitzero"`
+	Abort      *Abort `json:"abort,omitempty"`
+}
+
+// Run is the progress of a release since its last start.
+type Run struct {
+	// Started is the time of the start. It is later than every abort that the starting edge knew.
+	Started time.Time `json:"started"`
+	// Services are the subsets that are being released, and Measured is since when. A document that
+	// selects other instances replaces both.
+	Services map[string]federation.Selector `json:"services"`
+	Measured time.Time                      `json:"measured"`
+	// StepBegan moves forward by the length of each pause.
+	StepBegan  time.Time   `json:"step_began"`
+	Promotions []Promotion `json:"promotions,omitempty"`
+	// History has the latest changes, also of earlier runs. The last one has phase and percentage.
+	History []Change `json:"history"`
+}
+
+// Abort takes a release back.
+type Abort struct {
+	Change
+	// Covers ends all runs that were started at this time or before.
+	Covers time.Time `json:"covers"`
+	// Services are the subsets that the document had. Tags reach other subsets again.
+	Services map[string]federation.Selector `json:"services"`
+	// KeepsBaseline is set if the run was complete, and the abort was meant for the next version.
+	KeepsBaseline bool `json:"keeps_baseline,omitempty"`
+}
+
+// Change is one entry of a release's history.
+type Change struct {
+	Generation uint64 `json:"generation"`
+	// Action is a [Command], or one of step, complete, restart, stop and settle.
+	Action string `json:"action"`
+	// Phase and Percent are those after the change.
+	Phase   Phase   `json:"phase"`
+	Percent float64 `json:"percent"`
+	Cause
+}
+
+// Cause says who changed a release, why and when.
+type Cause struct {
+	Reason string `json:"reason"`
+	// Author is the name that the caller gave, or "grayfed" for a decision of the edges.
+	Author string `json:"author"`
+	// Client is the caller's address and token. It is empty for a decision of the edges.
+	Client string    `json:"client,omitempty"`
+	Edge   string    `json:"edge"`
+	Time   time.Time `json:"time"`
+}
+
+const (
+	// MaxHistory is how many changes a state keeps.
+	MaxHistory = 40
+	// MaxText is the longest reason or author, in bytes.
+	MaxText = 500
+)
+
+// last returns the run's newest change.
+func (r *Run) last() Change {
+	if len(r.History) == 0 {
+		return Change{Phase: Idle}
+	}
+	return r.History[len(r.History)-1]
+}
+
+// Generation returns the generation of the run's newest change.
+func (r *Run) Generation() uint64 { return r.last().Generation }
+
+func (s State) aborted() bool { return s.Abort != nil && !s.Abort.Covers.Before(s.Run.Started) }
+
+// Latest returns the change that decides phase and percentage.
+func (s State) Latest() Change {
+	if s.aborted() {
+		return s.Abort.Change
+	}
+	return s.Run.last()
+}
+
+// Phase returns how far the release has come.
+func (s State) Phase() Phase { return s.Latest().Phase }
+
+// History returns the latest changes, the oldest first. The caller may modify the result.
+func (s State) History() []Change {
+	history := slices.Clone(s.Run.History)
+	if s.aborted() {
+		history = append(history, s.Abort.Change)
+	}
+	return history
+}
+
+// Outdated reports whether the document selects other instances than the state is about.
+func (s State) Outdated(spec *Spec) bool {
+	return s.Phase() != Idle && !SameSubsets(spec.Services, s.Run.Services) && (!s.aborted() || !SameSubsets(spec.Services, s.Abort.Services))
+}
+
+// Percent returns the share of users in the release's cohort. It is 0 unless the release is in
+// progress with these subsets. So a new version never begins at the percentage of an old one.
+func (s State) Percent(spec *Spec) float64 {
+	if !s.Phase().InProgress() || s.Outdated(spec) || spec.Paused || len(spec.Steps) == 0 {
+		return 0
+	}
+	return s.Latest().Percent
+}
+
+// Closed returns why tags do not reach the release, or [federation.ReleaseOpen]. Readiness only
+// matters until the first step: later, the loss of a zone must not move users.
+func (s State) Closed(spec *Spec, ready bool) federation.Closure {
+	switch current := !s.Outdated(spec); {
+	case current && s.aborted():
+		return federation.ReleaseAborted
+	case spec.Ready != nil && !ready && (!current || s.Latest().Percent == 0):
+		return federation.ReleaseNotReady
+	}
+	return federation.ReleaseOpen
+}
+
+// Merge combines two states of one release, and reports whether the result differs from s. It is
+// idempotent, commutative and associative.
+func (s State) Merge(other State) (merged State, changed bool) {
+	merged = State{Release: cmp.Or(s.Release, other.Release), Generation: max(s.Generation, other.Generation), Run: s.Run, Abort: s.Abort}
+	a, b := s.Run.last(), other.Run.last()
+	if order := cmp.Or(cmp.Compare(a.Generation, b.Generation), a.Time.Compare(b.Time)); order < 0 || order == 0 && compareJSON(s.Run, other.Run) < 0 {
+		merged.Run, changed = other.Run, true
+	}
+	// Of two aborts of the same run, the first one has the reason that matters.
+	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), compareJSON(a, b)) < 0) {
+		merged.Abort, changed = b, true
+	}
+	return merged, changed || merged.Generation != s.Generation
+}
+
+// compareJSON breaks ties, so that all edges choose the same value.
+func compareJSON(a, b any) int {
+	x, _ := json.Marshal(a) // valid states always encode
+	y, _ := json.Marshal(b)
+	return bytes.Compare(x, y)
+}
+
+// Validate checks a state from etcd, a file or another edge. The limits for generations and times
+// grow with now, so an operator can always continue above a forged value.
+func (s State) Validate(now time.Time) error {
+	limit, history := now.AddDate(10, 0, 0), s.Run.History
+	times := []time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}
+	if s.Abort != nil {
+		history, times = append(slices.Clip(history), s.Abort.Change), append(times, s.Abort.Covers)
+	}
+	for _, p := range s.Run.Promotions {
+		times = append(times, p.Time)
+	}
+	for i, c := range history {
+		times = append(times, c.Time)
+		isAbort := i == len(s.Run.History)
+		if known := c.Phase.InProgress() || slices.Contains([]Phase{Idle, Complete, Aborted}, c.Phase); !known || isAbort && c.Phase != Aborted {
+			return fmt.Errorf("unexpected phase %s", federation.Quote(string(c.Phase)))
+		}
+		if c.Generation > s.Generation || c.Percent < 0 || c.Percent > 100 || len(c.Reason) > MaxText || len(c.Action)+len(c.Author)+len(c.Client)+len(c.Edge) > 2*MaxText {
+			return fmt.Errorf("change %d is out of range", c.Generation)
+		}
+	}
+	switch {
+	case !federation.ValidName(s.Release):
+		return fmt.Errorf("%s is not the name of a release", federation.Quote(s.Release))
+	case len(history) == 0 || len(s.Run.History) > MaxHistory:
+		return fmt.Errorf("%d changes, allowed 1 to %d", len(history), MaxHistory)
+	case s.Generation > uint64(limit.UnixNano()) || slices.ContainsFunc(times, limit.Before):
+		return errors.New("a generation or a time is implausibly high")
+	}
+	return nil
+}
+
+// keepFor is how long the state of a release outlives its last change, if its document is gone.
+const keepFor = 30 * 24 * time.Hour
+
+// Expired reports whether the state may be forgotten if no document declares the release.
+func (s State) Expired(now time.Time) bool {
+	return now.Sub(s.Latest().Time) > keepFor && !slices.ContainsFunc(s.Promotions(), func(p Promotion) bool { return !p.Settled })
+}
