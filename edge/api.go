@@ -28,6 +28,7 @@ func (e *Edge) openAdmin(ctx context.Context) error {
 		Status:           status{e},
 		Documents:        documents{e},
 		Workspaces:       func() *workspace.Manager { return e.workspaces },
+		Releases:         func() admin.Releases { return e.releases },
 		Certificates:     e.certificates,
 		Explainer:        explainer{e},
 		Failover:         e.failoverStatus,
@@ -106,7 +107,9 @@ func (e *Edge) certificates() []api.Certificate {
 // documents implements [admin.Documents].
 type documents struct{ edge *Edge }
 
-func (d documents) Services() []*federation.Service { return d.edge.config.Documents().Services }
+func (d documents) Services() []*federation.Service {
+	return d.edge.releases.Services(d.edge.config.Active())
+}
 
 func (d documents) Releases() []*federation.Release { return d.edge.config.Documents().Releases }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/grayfed/grayfed/registry/bundle"
 	"github.com/grayfed/grayfed/registry/dns"
 	"github.com/grayfed/grayfed/registry/etcd"
+	"github.com/grayfed/grayfed/registry/releasestate"
 )
 
 func (e *Edge) newMonitor(context.Context) (err error) {
@@ -68,7 +69,7 @@ func (e *Edge) newRegistry(context.Context) error {
 		return err
 	}
 	e.opened.push("etcd client", client.Close)
-	e.bundles = bundle.NewStore(client, c.Prefix)
+	e.bundles, e.releaseStates = bundle.NewStore(client, c.Prefix), releasestate.NewStore(client, c.Prefix)
 	e.registry, err = registry.New(registry.Options{
 		Client: client, Prefix: c.Prefix, Self: e.self, PreviousIncarnations: e.previousIncarnations, Clock: e.clock,
 		Sink: e.catalog, Edges: e.addresses, Log: e.log, Registerer: e.metrics,
@@ -122,6 +123,7 @@ func (e *Edge) newGossip(context.Context) error {
 		OnLoad:      e.forwarder.SetLoad,
 		OnPanic:     e.onPanic("gossip"),
 
+		OnRelease:      func(edge string, data []byte) { e.releases.Receive(edge, data) },
 		OnRangeRequest: func(edge string, r consistency.Request) { e.consistency.HandleRequest(edge, r) },
 		OnRangeReply:   func(edge string, r consistency.Reply) { e.consistency.HandleReply(edge, r) },
 	})

@@ -21,8 +21,10 @@ import (
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/health"
+	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
+	"github.com/grayfed/grayfed/edge/release"
 	"github.com/grayfed/grayfed/edge/reload"
 	"github.com/grayfed/grayfed/edge/workspace"
 	"github.com/grayfed/grayfed/failover"
@@ -36,6 +38,7 @@ import (
 	"github.com/grayfed/grayfed/registry"
 	"github.com/grayfed/grayfed/registry/bundle"
 	"github.com/grayfed/grayfed/registry/dns"
+	"github.com/grayfed/grayfed/registry/releasestate"
 )
 
 // Edge is one gateway of the federation.
@@ -58,23 +61,26 @@ type Edge struct {
 	events         *admin.Events
 	onPanic        func(component string) guard.Handler
 
-	clock      *federation.Clock
-	catalog    *federation.Catalog
-	members    *members.Set
-	addresses  *addressguard.Guard
-	registry   *registry.Registry
-	gossip     *gossip.Gossip
-	monitor    *health.Monitor
-	gateway    *gateway.Gateway
-	forwarder  *forward.Forwarder
-	upstreams  *dns.Resolver
-	config     *reload.Reloader
-	routes     routeBuffer // only activate uses it
-	bundles    *bundle.Store
-	workspaces *workspace.Manager // nil if the documents are files
-	admin      *admin.Server
-	failover   *controller.Controller // nil without a failover section
-	dnsServer  *dnsserver.Server      // nil without a dns section
+	clock         *federation.Clock
+	catalog       *federation.Catalog
+	members       *members.Set
+	addresses     *addressguard.Guard
+	registry      *registry.Registry
+	gossip        *gossip.Gossip
+	monitor       *health.Monitor
+	gateway       *gateway.Gateway
+	forwarder     *forward.Forwarder
+	upstreams     *dns.Resolver
+	config        *reload.Reloader
+	routes        routeBuffer // only activate uses it
+	bundles       *bundle.Store
+	workspaces    *workspace.Manager // nil if the documents are files
+	lanes         *lane.Assigner
+	releaseStates *releasestate.Store
+	releases      *release.Manager
+	admin         *admin.Server
+	failover      *controller.Controller // nil without a failover section
+	dnsServer     *dnsserver.Server      // nil without a dns section
 
 	consistency *consistency.Checker
 
@@ -113,6 +119,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 		e.newRegistry,
 		e.newGossip,
 		e.openFailover,
+		e.newReleases,
 		e.loadDocuments,
 		e.loadWorkspaces,
 		e.newChecker,
@@ -134,7 +141,7 @@ func newEdge(opts Options) *Edge {
 			Status: federation.EdgeAlive, Gossip: b.Gossip.Advertise, DocumentsInEtcd: b.DocumentsInEtcd,
 		},
 		logs: logging.New(opts.Output, b.Log.Format, b.Log.Level), events: admin.NewEvents(),
-		hasView: make(chan struct{}), announceNow: make(chan struct{}, 1), ejected: make(ejections),
+		hasView: make(chan struct{}), announceNow: make(chan struct{}, 1), ejected: make(ejections), lanes: lane.New(),
 	}
 	e.log, e.metrics = e.logs.Logger, newMetrics(e)
 	e.onPanic = logging.PanicHandlers(e.log, e.metrics)
@@ -184,6 +191,7 @@ func (e *Edge) Run(ctx context.Context) error {
 	if e.workspaces != nil {
 		g.start(&running, "workspaces", e.workspaces.Run)
 	}
+	g.start(&running, "releases", e.releases.Run)
 	g.start(&running, "resolver", e.upstreams.Run)
 	g.start(&running, "admin API", e.admin.Run)
 	g.start(&running, "readiness", e.reportReady)

@@ -37,6 +37,7 @@ func (e *Edge) newGateway(context.Context) error {
 	}
 	e.gateway, err = gateway.New(gateway.Options{
 		Forwarder:      e.forwarder,
+		Lanes:          e.lanes,
 		Edge:           p.ID,
 		Zone:           p.Zone,
 		Federation:     federationName(p.Etcd.Prefix),

@@ -15,19 +15,18 @@ import (
 func (e *Edge) loadDocuments(context.Context) (err error) {
 	e.config, err = reload.New(reload.Options{
 		Bootstrap: e.bootstrap, Activate: e.activate, ActivateSettings: e.activateSettings,
-		Snapshot: e.catalog.Snapshot, Publish: e.publish, Now: e.now, Log: e.log, Registerer: e.metrics,
+		Snapshot: e.catalog.Snapshot, Services: e.releases.Services, Publish: e.publish, Now: e.now, Log: e.log, Registerer: e.metrics,
 	})
 	return err
 }
 
 // activate passes documents to the components that use them.
 func (e *Edge) activate(docs *config.Documents) error {
-	if err := e.gateway.SetConfig(gatewayConfig(docs, &e.routes)); err != nil {
+	if err := e.releases.Activate(docs, func() error { return e.gateway.SetConfig(gatewayConfig(docs, &e.routes)) }); err != nil {
 		return err
 	}
 	// Nothing below can fail.
 	e.monitor.SetChecks(healthChecks(docs))
-	e.monitor.SetLanes(docs.Services, docs.Releases)
 	e.upstreams.SetUpstreams(upstreamsOf(docs))
 	e.serveCertificates(docs)
 	return nil

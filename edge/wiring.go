@@ -76,12 +76,13 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 		snap, changed, all := subscription.Take()
 		e.forwarder.SetSnapshot(snap, changed, all)
 		e.monitor.Update(snap, changed, all)
+		e.releases.InstancesChanged()
 		if summary := summaryOf(snap); summary != announced {
 			announced = summary
 			e.announce(snap)
 		}
 	}
-	awaited := []<-chan struct{}{e.registry.Ready(), nil} // in turn; nil is never ready
+	awaited := []<-chan struct{}{e.registry.Ready(), e.releases.Ready(), nil} // in turn; nil is never ready
 	if e.workspaces != nil {
 		awaited = slices.Insert(awaited, 1, e.workspaces.Ready())
 	}
@@ -94,6 +95,7 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 		case <-awaited[0]:
 			if awaited = awaited[1:]; awaited[0] == nil {
 				propagate()
+				e.releases.Refresh()
 				close(e.hasView)
 			}
 		case <-e.announceNow:

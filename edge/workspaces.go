@@ -17,6 +17,7 @@ func (e *Edge) loadWorkspaces(context.Context) (err error) {
 	e.workspaces, err = workspace.New(workspace.Options{
 		Bootstrap: e.bootstrap, Store: e.bundles, Target: e.config, Edges: e.workspaceEdges,
 		Instances:     func() *federation.Snapshot { return e.catalog.Snapshot() },
+		ReleaseStates: e.releases.States,
 		LastGoodFiles: e.config.LastGoodFiles,
 		KnowsEdges:    func() bool { return e.registry.Status().Synced },
 		Traffic:       e.requestMetrics.Traffic, Analysis: workspace.ShareComparison{},

@@ -42,14 +42,23 @@ func (r *request) authorize() error {
 		return forbidden(api.ProblemRole, "this token may only read instances; "+r.Method+" needs one with the role write or register")
 	case t.workspaces == nil:
 		return forbidden(api.ProblemRole, "this token may only read; this needs one with the role write")
-	case !slices.Contains(t.workspaces, r.vars["workspace"]):
-		return forbidden(api.ProblemRole, "this token is only for the workspaces "+strings.Join(t.workspaces, ", "))
+	case r.vars["workspace"] != "" && r.authorizeFor(r.vars["workspace"]) != nil:
+		return r.authorizeFor(r.vars["workspace"])
 	case t.diffOnly && !e.dryRun:
 		return forbidden(api.ProblemRole, "this token may only show differences; this needs one with the role write")
 	}
 	// If the path names no service, the role register may only call health checks.
 	if services := r.token.services; services != nil && !r.endpoint.health && !slices.Contains(services, r.vars["service"]) {
 		return forbidden(api.ProblemRole, "this token is only for the instances of "+strings.Join(services, ", "))
+	}
+	return nil
+}
+
+// authorizeFor returns an error if the token is not for a workspace. Documents in files have none, so
+// they need a token for all.
+func (r *request) authorizeFor(workspace string) error {
+	if t := &r.token; !t.write && !slices.Contains(t.workspaces, workspace) {
+		return forbidden(api.ProblemRole, "this token is only for the workspaces "+strings.Join(t.workspaces, ", "))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // endpoint is one operation of the API.
@@ -17,7 +18,7 @@ type endpoint struct {
 	method    string // GET includes HEAD
 	path      string
 	write     bool // needs the role write or register
-	workspace bool // a token for the workspace in the path may write
+	workspace bool // a token for a workspace may write; unless the path names one, the handler calls authorizeFor
 	dryRun    bool // a token with the role diff may call it
 	health    bool // is also served by the health listener
 	public    bool // needs no token on the admin listener
@@ -64,6 +65,11 @@ func allEndpoints() []endpoint {
 		{method: http.MethodGet, path: "/v1/history/instances/{service}/{id}", serve: (*Server).getInstanceHistory},
 		{method: http.MethodGet, path: "/v1/releases", serve: (*Server).getReleases},
 		{method: http.MethodGet, path: "/v1/releases/{name}", serve: (*Server).getRelease},
+		{method: http.MethodPost, path: "/v1/releases/{name}/start", write: true, workspace: true, serve: commandRelease(rollout.CommandStart)},
+		{method: http.MethodPost, path: "/v1/releases/{name}/promote", write: true, workspace: true, serve: commandRelease(rollout.CommandPromote)},
+		{method: http.MethodPost, path: "/v1/releases/{name}/pause", write: true, workspace: true, serve: commandRelease(rollout.CommandPause)},
+		{method: http.MethodPost, path: "/v1/releases/{name}/resume", write: true, workspace: true, serve: commandRelease(rollout.CommandResume)},
+		{method: http.MethodPost, path: "/v1/releases/{name}/abort", write: true, workspace: true, serve: commandRelease(rollout.CommandAbort)},
 		{method: http.MethodGet, path: "/v1/routes", serve: (*Server).getRoutes},
 		{method: http.MethodGet, path: "/v1/config", serve: (*Server).getConfig},
 		{method: http.MethodGet, path: "/v1/documents", serve: (*Server).getDocuments},

@@ -43,7 +43,7 @@ type Status interface {
 // Documents provides the active documents and settings.
 type Documents interface {
 	Routes() api.Routes
-	Services() []*federation.Service // by name
+	Services() []*federation.Service // by name, with the baselines that complete releases have given them
 	Releases() []*federation.Release // by name
 	// Config returns the settings below a key, or those of a document; all for "".
 	Config(key string) api.Config
@@ -86,6 +86,8 @@ type Options struct {
 	Registry  func() Registry
 	Status    Status
 	Documents Documents
+	// Releases is first called during Run.
+	Releases func() Releases
 	// Workspaces is first called during Run. It is nil, or returns nil, if the documents are files.
 	Workspaces func() *workspace.Manager
 	// Certificates returns the certificates of the data and peer listeners. It may be nil.
@@ -104,9 +106,9 @@ type Options struct {
 }
 
 func (o *Options) validate() error {
-	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil ||
+	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil || o.Releases == nil ||
 		o.Explainer == nil || o.Failover == nil || o.Events == nil || o.Ready == nil || o.Gatherer == nil || o.Log == nil {
-		return errors.New("admin: the options Catalog, Registry, Status, Documents, Explainer, Failover, Events, Ready, Gatherer and Log are required")
+		return errors.New("admin: the options Catalog, Registry, Status, Documents, Releases, Explainer, Failover, Events, Ready, Gatherer and Log are required")
 	}
 	address, err := listenAddress(o.Address)
 	if err == nil && !address.Addr().IsLoopback() && (o.CertFile == "" || o.TokensFile == "") {

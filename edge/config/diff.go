@@ -64,8 +64,12 @@ func (doc *decoded) content() string {
 	switch {
 	case doc.service != nil:
 		return encode([]any{doc.service.Service, doc.service.policy, doc.service.sharedWith})
-	case doc.release != nil:
+	case doc.release != nil && doc.release.Steps == nil && doc.release.Ready == nil:
 		return encode(doc.release.Release)
+	case doc.release != nil:
+		spec := *doc.release.Spec
+		spec.Workspace = ""
+		return encode(spec)
 	case doc.certificate != nil:
 		return encode(doc.certificate)
 	}

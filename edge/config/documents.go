@@ -6,11 +6,13 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // APIVersion is the version of the documents' format.
@@ -38,6 +40,7 @@ type Documents struct {
 	URLRoutes    []*Route                 // those of Routes whose upstream is a URL, in any order
 	Services     []*federation.Service    // sorted by name
 	Releases     []*federation.Release    // sorted by name
+	Specs        []*rollout.Spec          // of Releases, with the same indexes
 	Certificates []*Certificate           // sorted by name
 	Policies     map[string]ServicePolicy // by service name; see [Documents.Policy]
 	// Hash identifies the content with 32 hexadecimal digits. It does not depend on file
@@ -175,6 +178,7 @@ func (b *setBuilder) finish(previous *route.Table) (*Documents, error) {
 	slices.SortFunc(d.Routes, func(a, b *Route) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(d.Services, func(a, b *federation.Service) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(d.Releases, func(a, b *federation.Release) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(d.Specs, func(a, b *rollout.Spec) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(d.Certificates, func(a, b *Certificate) int { return cmp.Compare(a.Name, b.Name) })
 	d.compiled = make([]*route.Compiled, len(d.Routes))
 	for i, r := range d.Routes {
@@ -368,4 +372,25 @@ func (b *setBuilder) rejectUndeclared(doc *draft, k *key, name, allowed string) 
 		similar := federation.Similar(name, slices.Collect(maps.Keys(b.services)))
 		k.reject("service "+federation.Quote(name)+", which no document declares", suggest(similar, allowed))
 	}
+}
+
+// Position returns where a field such as "spec.baseline", or else its nearest parent, is in the text of
+// a document from [Merge]. It is 0, 0 for other documents.
+func (d *Documents) Position(ref Ref, field string) (line, column int) {
+	doc := d.byRef[ref]
+	if doc == nil {
+		return 0, 0
+	}
+	n, _ := parseOne(doc.text, 0)
+	for n != nil {
+		line, column = n.Line, n.Column
+		mapping := resolve(n)
+		n = nil
+		for pair := range slices.Chunk(mapping.Content, 2) {
+			if rest, ok := strings.CutPrefix(field+".", pair[0].Value+"."); ok && len(pair) == 2 && n == nil {
+				n, field = pair[1], strings.TrimSuffix(rest, ".")
+			}
+		}
+	}
+	return line, column
 }

@@ -4,18 +4,19 @@ import (
 	"fmt"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // release is a Release document.
 type release struct {
-	*federation.Release
+	*rollout.Spec
 	selectors map[string]place // by service; only the valid ones
 }
 
 func (b *setBuilder) readRelease(doc *draft) {
 	o := doc.spec
 	r := &federation.Release{Name: doc.Name, Fallback: federation.Strict, Services: make(map[string]federation.Selector)}
-	doc.release = &release{r, make(map[string]place)}
+	doc.release = &release{&rollout.Spec{Release: r, Workspace: doc.workspace}, make(map[string]place)}
 	doc.nameKey.expect(r.Name != "baseline" && r.Name != "none", "a name other than baseline and none, which metrics and logs use")
 	o.optional("services", "The services that the release changes, by name.", func(o *object) {
 		for _, name := range o.validNames("service") {
@@ -35,7 +36,11 @@ func (b *setBuilder) readRelease(doc *draft) {
 	o.choice("fallback", (*string)(&r.Fallback), string(federation.Strict), string(federation.Permissive)).
 		doc("What happens when no instance of the release is usable in any zone: 503 (strict), or the baseline answers (permissive).")
 	o.flag("paused", &r.Paused).doc("Treats requests of the release like untagged ones.")
-	o.planned("cohort", "cohorts", "users", "weight", "percent", "schedule", "hash")
+	doc.decodeRollout(doc.release.Spec)
+	for _, name := range []string{"percent", "weight"} {
+		o.rejectName(name, "an unknown field", "steps, such as [{ percent: 5 }]")
+	}
+	o.planned("schedule")
 }
 
 // checkCoveredService checks the service that k names in a release. It must have a baseline,
@@ -47,6 +52,9 @@ func (b *setBuilder) checkCoveredService(doc *draft, k *key) {
 		b.rejectUndeclared(doc, k, k.name, allowed)
 	case s.Baseline == nil:
 		k.reject(fmt.Sprintf("service %s without a baseline (%s)", federation.Quote(s.Name), s.name.location()), allowed)
+	case s.workspace != doc.workspace && doc.spec.entries["steps"] != nil:
+		k.reject(fmt.Sprintf("service %s of workspace %s in a release with steps", federation.Quote(s.Name), s.workspace),
+			"services of workspace "+doc.workspace+", because a release with steps replaces their baselines")
 	default:
 		doc.release.selectors[s.Name] = k.place()
 	}
@@ -62,7 +70,8 @@ func (b *setBuilder) linkRelease(r *release) {
 		if len(b.covering[name]) == maxComparedReleases {
 			continue
 		}
-		if overlap(r.Services[name], *b.services[name].Baseline) {
+		// After a gradual release, the baseline names its subset.
+		if baseline := *b.services[name].Baseline; overlap(r.Services[name], baseline) && (r.Steps == nil || !baseline.Equal(r.Services[name])) {
 			b.warnings.add(at.problem("a selector that overlaps the baseline", better))
 		}
 		for _, other := range b.covering[name] {
@@ -72,7 +81,7 @@ func (b *setBuilder) linkRelease(r *release) {
 		}
 		b.covering[name] = append(b.covering[name], r.Release)
 	}
-	b.set.Releases = append(b.set.Releases, r.Release)
+	b.set.Releases, b.set.Specs = append(b.set.Releases, r.Release), append(b.set.Specs, r.Spec)
 }
 
 // overlap reports whether an instance could match both selectors.

@@ -109,6 +109,12 @@ func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Pr
 	var err error
 	if c := doc.certificate; c != nil {
 		r.keyPair, err = c.keyPair(r.values[c.Secret])
+	} else if doc.release != nil {
+		for _, value := range r.values {
+			if value = strings.TrimRight(value, "\r\n"); value == "" || !printableASCII(value, len(value)) {
+				err = errors.New("one line of printable ASCII without spaces")
+			}
+		}
 	} else {
 		r.headers = withSecrets(doc.route.Rewrite.Request, func(name string) string { return strings.TrimRight(r.values[name], "\r\n") })
 		if (rewrite.Rule{Request: r.headers}).Validate() != nil { // its error would quote the value
@@ -158,6 +164,14 @@ func (d *Documents) resolvedOf(ref Ref) *resolved {
 	}
 	doc := d.byRef[ref]
 	return d.resolved[secretUser{doc.workspace, doc.digest}]
+}
+
+// ReleaseSecret returns the value of a secret that a release names, in a set from WithSecrets.
+func (d *Documents) ReleaseSecret(release, name string) string {
+	if r := d.resolvedOf(Ref{KindRelease, release}); r != nil {
+		return strings.TrimRight(r.values[name], "\r\n")
+	}
+	return ""
 }
 
 // KeyPair returns a certificate of a set from WithSecrets.

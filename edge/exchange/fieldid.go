@@ -42,6 +42,7 @@ const (
 	FieldTraceparent
 	FieldTracestate
 	FieldRateLimitRemaining
+	FieldBaggage
 	fieldCount
 )
 
@@ -88,6 +89,7 @@ var fieldNames = [fieldCount]string{
 	FieldTraceparent:        "traceparent",
 	FieldTracestate:         "tracestate",
 	FieldRateLimitRemaining: "X-RateLimit-Remaining",
+	FieldBaggage:            "baggage",
 }
 
 // fieldSlots is a perfect hash table of the names, so a lookup costs one comparison. A

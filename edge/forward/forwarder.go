@@ -124,6 +124,7 @@ type Forwarder struct {
 	mu           sync.Mutex                     // orders changes of plans; requests do not take it
 	config       Config                         // mu
 	declared     map[string]*federation.Service // mu; config.Services by name
+	states       federation.ReleaseStates       // mu
 	draining     draining                       // mu
 	sharedLimits map[int64]*limits              // mu; see limits
 }

@@ -85,6 +85,7 @@ func (f *Forwarder) plan(s *service) {
 		Name:      s.name,
 		Service:   f.declared[s.name],
 		Releases:  f.config.Releases,
+		States:    f.states,
 		Topology:  &f.opts.Topology,
 		Demoted:   f.demotedZones(),
 		HighWater: &s.highWater,

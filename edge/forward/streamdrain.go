@@ -5,13 +5,15 @@ import (
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/grpcwire"
+	"github.com/grayfed/grayfed/federation"
 )
 
-// draining holds the endpoints and routes whose tunnels and streams end after the drain
+// draining holds the endpoints, routes and releases whose tunnels and streams end after the drain
 // timeout, each with the time at which its drain began.
 type draining struct {
 	endpoints map[*endpoint]time.Time // draining or removed
 	routes    map[routeKey]time.Time  // removed from the configuration
+	releases  map[string]time.Time    // aborted; abortGrace is their timeout
 }
 
 type routeKey struct{ route, service string }
@@ -21,7 +23,7 @@ type routeKey struct{ route, service string }
 const retiredRouteMemory = 10 * time.Minute
 
 func newDraining() draining {
-	return draining{endpoints: make(map[*endpoint]time.Time), routes: make(map[routeKey]time.Time)}
+	return draining{endpoints: make(map[*endpoint]time.Time), routes: make(map[routeKey]time.Time), releases: make(map[string]time.Time)}
 }
 
 // isStream reports whether a response is a gRPC or event stream. A response that may be
@@ -91,13 +93,20 @@ func (f *Forwarder) expiredDrains(now time.Time) draining {
 			delete(f.draining.routes, key)
 		}
 	}
+	for name, since := range f.draining.releases {
+		if f.states.Closed[name] != federation.ReleaseAborted || now.Sub(since) >= retiredRouteMemory {
+			delete(f.draining.releases, name)
+		} else if now.Sub(since) >= abortGrace {
+			expired.releases[name] = since
+		}
+	}
 	return expired
 }
 
 // endStreams cancels the tunnels and streams of expired drains. Other requests have their
 // own timeouts.
 func (f *Forwarder) endStreams(expired draining) {
-	if len(expired.endpoints)+len(expired.routes) == 0 {
+	if len(expired.endpoints)+len(expired.routes)+len(expired.releases) == 0 {
 		return
 	}
 	ended := 0
@@ -105,7 +114,8 @@ func (f *Forwarder) endStreams(expired draining) {
 		isExpired := func(e *endpoint) bool {
 			_, byEndpoint := expired.endpoints[e]
 			_, byRoute := expired.routes[routeKey{r.Route.ID, r.Route.Service}]
-			return byEndpoint || byRoute
+			_, byRelease := expired.releases[r.Release()]
+			return byEndpoint || byRoute || byRelease && !r.FellBack()
 		}
 		if r.cancelIf(&r.streamEndpoint, exchange.ErrDrained, isExpired) {
 			ended++
@@ -113,6 +123,6 @@ func (f *Forwarder) endStreams(expired draining) {
 	}
 	if ended > 0 {
 		f.metrics.drainTimeouts.Add(float64(ended))
-		f.opts.Log.Info("drain timeout of endpoints or routes reached, closing their tunnels and streams", "closed", ended)
+		f.opts.Log.Info("drain timeout of endpoints, routes or aborted releases reached, closing their tunnels and streams", "closed", ended)
 	}
 }

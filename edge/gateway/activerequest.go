@@ -3,10 +3,12 @@ package gateway
 import (
 	"net/netip"
 	"runtime/debug"
+	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
+	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation/guard"
 )
@@ -15,6 +17,9 @@ import (
 type activeRequest struct {
 	filter.Request                  // the part that filters see
 	forward        *forward.Request // the part that forwarding owns
+
+	lane    lane.Request
+	latency time.Duration // until the response header, if the lane is measured
 
 	g       *Gateway
 	x       *exchange.Exchange
@@ -62,8 +67,9 @@ func (r *activeRequest) end() {
 	}
 	r.Reset()
 	r.forward.Reset()
+	r.lane.Reset()
 	r.routing, r.route, r.match = nil, nil, route.Input{Header: r.match.Header}
-	r.tags, r.explain, r.reply, r.reason = 0, false, nil, forward.OK
+	r.tags, r.latency, r.explain, r.reply, r.reason = 0, 0, false, nil, forward.OK
 	r.replyBody.Set(nil)
 }
 

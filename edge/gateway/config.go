@@ -7,6 +7,7 @@ import (
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/forward/policy"
+	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
@@ -45,6 +46,7 @@ type routing struct {
 type compiledRoute struct {
 	series  seriesSet
 	filters *filter.Chain
+	service *lane.Service
 	tags    route.TagMode
 	explain bool
 	forward forward.Route
@@ -89,11 +91,24 @@ func (g *Gateway) SetConfig(c Config) error {
 		return err
 	}
 	// Nothing fails from here on.
+	g.addLanes(next)
 	g.routing.Store(next)
 	if kept < len(old.routes) {
 		g.forgetSeries(next)
 	}
 	return nil
+}
+
+// addLanes gives each route the service that counts its dropped tags.
+func (g *Gateway) addLanes(r *routing) {
+	names := make(map[string]bool)
+	for i := range r.routes {
+		names[r.routes[i].forward.Service] = true
+	}
+	services := g.opts.Lanes.SetServices(names)
+	for i := range r.routes {
+		r.routes[i].service = services[r.routes[i].forward.Service]
+	}
 }
 
 // compile returns the next routing, and how many routes have kept their series from the old one.

@@ -19,6 +19,7 @@ import (
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/forwarded"
 	"github.com/grayfed/grayfed/edge/forward"
+	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/federation/guard"
 )
@@ -26,6 +27,8 @@ import (
 // Options configure a [Gateway]. Only Forwarder is required.
 type Options struct {
 	Forwarder *forward.Forwarder
+	// Lanes puts users into the cohorts of releases. Defaults to an assigner without releases.
+	Lanes *lane.Assigner
 	// Edge and Zone are this edge's id and zone, for header values.
 	Edge, Zone string
 	// Federation is this federation's token in CDN-Loop (RFC 8586). Defaults to "grayfed".
@@ -66,6 +69,9 @@ func New(o Options) (*Gateway, error) {
 	if o.Rand == nil {
 		o.Rand = rand.Uint64
 	}
+	if o.Lanes == nil {
+		o.Lanes = lane.New()
+	}
 	g := &Gateway{opts: o, limitLog: limitLog{counts: make(map[limitKey]*limitCount)}}
 	g.forwarding = forwarded.Filter{Trusts: g.trusts, Federation: cmp.Or(o.Federation, "grayfed"), RFC7239: o.Forwarded, Edge: o.Edge}
 	g.routing.Store(new(routing))
@@ -82,6 +88,9 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 	}
 	if reply == nil {
 		reply = r.replyFor(r.forward.Send())
+		if r.lane.Measured() {
+			r.latency = time.Since(x.Start)
+		}
 	}
 	if reply != nil {
 		r.writeReply(reply)
@@ -90,6 +99,7 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 		r.noteResult()
 		r.route.filters.Response(&r.Request)
 		r.addDecision()
+		r.lane.SetCookies(&r.Request)
 	}
 }
 
@@ -110,6 +120,7 @@ func (r *activeRequest) decide() *filter.LocalReply {
 	if reply := r.route.filters.Request(&r.Request); reply != nil {
 		return reply
 	}
+	r.g.opts.Lanes.Assign(&r.Request, &r.lane, r.route.service, r.trustsTags())
 	r.forward.Tag, r.forward.Client, r.forward.Waited = r.Tag, r.Client, r.Waited()
 	if reply := r.replyFor(r.forward.Decide()); reply != nil {
 		return reply
@@ -131,4 +142,7 @@ func (g *Gateway) Done(x *exchange.Exchange, err error) {
 	now := time.Now()
 	r.forward.Finish(err, now)
 	r.record(now.Sub(x.Start))
+	if r.latency > 0 {
+		r.analyse(now)
+	}
 }

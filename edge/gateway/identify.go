@@ -17,6 +17,7 @@ func (r *activeRequest) identify() {
 	for i := range header.Len() {
 		switch field := header.At(i); field.ID {
 		case exchange.FieldXRequestID:
+			r.lane.ReceivedID = field.Value
 			if r.Trusted && r.ID == "" && validID(field.Value) {
 				r.ID = field.Value
 			}
@@ -25,6 +26,10 @@ func (r *activeRequest) identify() {
 				r.Tag.Value = field.Value
 				r.tags++
 			}
+		case exchange.FieldBaggage:
+			r.lane.HasBaggage = true
+		case exchange.FieldTraceparent:
+			r.lane.Traceparent = field.Value
 		case exchange.FieldXGrayExplain:
 			r.explain = r.explain || field.Value == "1"
 		case exchange.FieldContentType:

@@ -14,7 +14,7 @@ import (
 // The gateway's own replies.
 var (
 	replyPath    = newReply(400, "malformed-path", "the path is malformed or ambiguous")
-	replyTag     = newReply(400, "malformed-tag", "x-release-tag is repeated or not 1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
+	replyTag     = newReply(400, "malformed-tag", "x-release-tag is repeated or not a list of names: 1 to 128 of a-z A-Z 0-9 . _ -, beginning with a letter or digit")
 	replyNoCORS  = newReply(403, "cors-route", "the route for this method does not allow other origins (cors)")
 	replyNoRoute = newReply(404, "no-route", "no route matches this request")
 	replyMethod  = newReply(405, "method-not-allowed", "a route matches this path, but not this method")

@@ -63,9 +63,13 @@ func (r *activeRequest) acceptTag() *filter.LocalReply {
 		r.Tag.Value = ""
 		return replyTag
 	}
-	r.Tag.Accepted = r.route.tags == route.TagsAny || r.route.tags == route.TagsTrusted && r.Trusted
+	r.Tag.Accepted = r.trustsTags()
 	if !r.Tag.Accepted {
 		r.x.Request.Header.Del(exchange.FieldXReleaseTag)
 	}
 	return nil
+}
+
+func (r *activeRequest) trustsTags() bool {
+	return r.route.tags == route.TagsAny || r.route.tags == route.TagsTrusted && r.Trusted
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/grpcwire"
+	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/observe"
 )
 
@@ -21,11 +22,7 @@ func (r *activeRequest) record(duration time.Duration) {
 		r.g.limitLog.count(limitKey{f.Route.ID, f.Route.Service, limit})
 	}
 	if series := r.series().of(r.subset()); series != nil {
-		status := r.status()
-		if f.GRPC && status == http.StatusOK {
-			status = grpcwire.ToHTTP(grpcwire.Status(&r.x.Response))
-		}
-		series.Observe(uint8(f.Rung()), status, duration)
+		series.Observe(uint8(f.Rung()), r.resultStatus(), duration)
 		if f.Retries > 0 {
 			series.Retried(f.Retries)
 		}
@@ -33,6 +30,30 @@ func (r *activeRequest) record(duration time.Duration) {
 	if r.g.opts.AccessLog != nil {
 		r.log(duration)
 	}
+}
+
+// analyse counts a forwarded request for the analysis of its service's release. It leaves out what
+// the loss of a zone causes: a fallback to the baseline, and the time that retries take.
+func (r *activeRequest) analyse(now time.Time) {
+	f := r.forward
+	if f.FellBack() && !f.HidBadResponse {
+		return
+	}
+	brokeOff := f.Failure != nil && f.Failure.Fault == exchange.FaultUpstream && !f.Failure.Timeout // a stream may be silent
+	o := lane.Outcome{Release: f.Release(), Failed: r.resultStatus() >= 500 || f.HidBadResponse || brokeOff}
+	if f.Retries == 0 {
+		o.Latency = r.latency
+	}
+	r.g.opts.Lanes.Observe(&r.lane, o, now)
+}
+
+// resultStatus is like status, but returns the HTTP status that a gRPC status stands for.
+func (r *activeRequest) resultStatus() int {
+	status := r.status()
+	if r.forward.GRPC && status == http.StatusOK {
+		return grpcwire.ToHTTP(grpcwire.Status(&r.x.Response))
+	}
+	return status
 }
 
 func (r *activeRequest) series() seriesSet {

@@ -33,10 +33,12 @@ type Options struct {
 	// ActivateSettings puts the settings into effect that need no restart.
 	ActivateSettings func(logLevel string, shutdown config.Shutdown)
 	Snapshot         func() *federation.Snapshot
-	Publish          func(api.Event)
-	Now              func() time.Time // the wall clock
-	Log              *slog.Logger
-	Registerer       prometheus.Registerer
+	// Services returns the services of documents with the baselines that are in effect.
+	Services   func(*config.Documents) []*federation.Service
+	Publish    func(api.Event)
+	Now        func() time.Time // the wall clock
+	Log        *slog.Logger
+	Registerer prometheus.Registerer
 }
 
 // Reloader holds the active documents and settings.
@@ -228,7 +230,7 @@ func (r *Reloader) Activate(docs *config.Documents, applied time.Time) error {
 	r.opts.Log.Info("configuration active", "config", docs.Hash, "routes", len(docs.Routes), "services", len(docs.Services),
 		"releases", len(docs.Releases), "added", len(changes.Added), "changed", len(changes.Changed), "removed", len(changes.Removed))
 	r.logWarnings(docs.Warnings, known.Warnings)
-	r.checkBaselines(docs.Services)
+	r.checkBaselines(r.opts.Services(docs))
 	r.opts.Publish(api.Event{Type: api.EventDocumentsApplied, Detail: docs.Hash})
 	return nil
 }

@@ -1,6 +1,10 @@
 package route
 
-import "github.com/grayfed/grayfed/federation"
+import (
+	"strings"
+
+	"github.com/grayfed/grayfed/federation"
+)
 
 // Rung is a step of the ladder.
 type Rung uint8
@@ -59,12 +63,22 @@ const (
 	ReasonPanic
 	// ReasonFromPeer: another edge took the decision.
 	ReasonFromPeer
+	// ReasonInCohort: the user is among the percentage that gets the release without a tag.
+	ReasonInCohort
+	// ReasonNotInCohort: the user is in no release's cohort, so the baseline answers.
+	ReasonNotInCohort
+	// ReasonReleaseAborted: the release was taken back, so the baseline answers.
+	ReasonReleaseAborted
+	// ReasonReleaseNotReady: the release lacks instances. A permissive release falls back to the
+	// baseline, and a strict one fails.
+	ReasonReleaseNotReady
 	reasonCount = iota
 )
 
 var reasonNames = [reasonCount]string{
 	"unknown", "untagged", "in-release", "not-in-release", "unknown-tag", "release-paused", "tag-not-trusted",
 	"no-canary-usable", "no-baseline-usable", "no-instance", "panic", "from-peer",
+	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready",
 }
 
 // String returns the name used in logs, metrics and the API.
@@ -75,8 +89,24 @@ func (r Reason) String() string {
 	return reasonNames[r]
 }
 
-// ValidTag reports whether a tag is well formed: it could name a release.
-func ValidTag(tag string) bool { return federation.ValidName(tag) }
+// ValidTag reports whether a tag is well formed: names of releases, separated by commas.
+func ValidTag(tag string) bool {
+	for more := true; more; {
+		var name string
+		if name, tag, more = nextName(tag); !federation.ValidName(name) {
+			return false
+		}
+	}
+	return true
+}
+
+// nextName returns the first name in a tag, and the rest.
+func nextName(tag string) (name, rest string, more bool) {
+	if name, rest, more = strings.Cut(tag, ","); more {
+		name, rest = strings.TrimRight(name, " "), strings.TrimLeft(rest, " ")
+	}
+	return name, rest, more
+}
 
 // RequestTag is the part of a request that decides its lane.
 type RequestTag struct {
@@ -84,6 +114,8 @@ type RequestTag struct {
 	Value string
 	// Accepted is true if the route accepts tags from this client.
 	Accepted bool
+	// Assigned is true if this edge has put the user into these releases.
+	Assigned bool
 }
 
 // Decision is the lane, or the lanes, of one request.
@@ -100,25 +132,51 @@ type Decision struct {
 	Release string
 }
 
-// Decide finds the lane of a request. It does not allocate.
+// Decide finds the lane of a request: that of the first release in the tag that covers the service
+// and takes the request. It does not allocate.
 func (p *Plan) Decide(tag RequestTag) Decision {
-	d := Decision{Lane: p.baseline, Reason: ReasonUntagged}
-	if tag.Value == "" {
+	switch tag.Value {
+	case "":
+		return Decision{Lane: p.baseline, Reason: ReasonUntagged}
+	case Baseline:
+		return Decision{Lane: p.baseline, Reason: ReasonNotInCohort}
+	}
+	var d Decision
+	for rest, more := tag.Value, true; more && !d.Canary; {
+		var name string
+		name, rest, more = nextName(rest)
+		if c, covered := p.covered[name]; covered {
+			d = p.decideFor(c, tag)
+		}
+	}
+	if d.Lane != nil {
 		return d
 	}
-	c, covered := p.covered[tag.Value]
+	if first, _, _ := nextName(tag.Value); tag.Assigned || p.known(first) {
+		return Decision{Lane: p.baseline, Reason: ReasonNotInRelease}
+	}
+	return Decision{Lane: p.baseline, Reason: ReasonUnknownTag}
+}
+
+func (p *Plan) decideFor(c coveredRelease, tag RequestTag) Decision {
+	d, permissive := Decision{Lane: p.baseline}, c.release.Fallback == federation.Permissive
 	switch {
-	case !covered && !p.known(tag.Value):
-		d.Reason = ReasonUnknownTag
-	case !covered:
-		d.Reason = ReasonNotInRelease
+	case c.closure == federation.ReleaseAborted:
+		d.Reason = ReasonReleaseAborted
 	case c.release.Paused:
 		d.Reason = ReasonReleasePaused
 	case !tag.Accepted:
 		d.Reason = ReasonTagNotTrusted
+	case c.closure == federation.ReleaseNotReady && permissive:
+		d.Reason = ReasonReleaseNotReady
+	case c.closure == federation.ReleaseNotReady:
+		d = Decision{Lane: c.empty, Reason: ReasonReleaseNotReady, Canary: true, Release: c.release.Name}
 	default:
 		d = Decision{Lane: c.lane, Reason: ReasonInRelease, Canary: true, Release: c.release.Name}
-		if c.release.Fallback == federation.Permissive {
+		if tag.Assigned {
+			d.Reason = ReasonInCohort
+		}
+		if permissive {
 			d.Fallback = p.baseline
 		}
 	}
@@ -127,7 +185,7 @@ func (p *Plan) Decide(tag RequestTag) Decision {
 
 // Named returns the lane that another edge has chosen: a release's, or the baseline's for "".
 // It has no fallback. ok is false if, on this edge, the release is paused or does not cover
-// the service.
+// the service. The release's state is for the sender to judge: it may learn of a change a moment later.
 func (p *Plan) Named(release string) (d Decision, ok bool) {
 	d = Decision{Lane: p.baseline, Reason: ReasonFromPeer}
 	if release == "" {
@@ -152,6 +210,8 @@ func (d *Decision) ReasonAt(rung Rung) Reason {
 		}
 	case RungNone:
 		switch {
+		case d.Canary && d.Reason == ReasonReleaseNotReady:
+			return d.Reason
 		case d.Canary && d.Fallback == nil:
 			return ReasonNoCanaryUsable
 		case len(d.Lane.Groups) == 0 && (d.Fallback == nil || len(d.Fallback.Groups) == 0):

@@ -122,6 +122,8 @@ type Plan struct {
 type coveredRelease struct {
 	release *federation.Release
 	lane    *Lane
+	closure federation.Closure
+	empty   *Lane // stands for lane while the release is not ready
 }
 
 // PlanInput is all that a [Plan] depends on. It is not changed, and what it
@@ -132,6 +134,7 @@ type PlanInput struct {
 	Service *federation.Service     // nil: no document
 	// Releases are all configured releases. Any other tag is unknown.
 	Releases []*federation.Release
+	States   federation.ReleaseStates
 	Topology *Topology
 	Demoted  map[string]bool // demoted zones
 	// HighWater is the service's capacity history, which NewPlan updates. If it is nil, full
@@ -143,8 +146,8 @@ type PlanInput struct {
 // NewPlan works out lanes, ladder order and shares. One pass over the
 // endpoints serves all lanes.
 //
-// The service's selector defines the baseline. Without a selector, all instances are the
-// baseline unless a release covers the service. In that case the baseline is empty, because
+// The service's selector, or a complete release, defines the baseline. Without a selector, all
+// instances are the baseline unless a release covers the service. In that case the baseline is empty, because
 // nothing says which instances untagged requests should get.
 func NewPlan(in PlanInput) *Plan {
 	b := newPlanBuilder(&in)
@@ -168,7 +171,11 @@ func NewPlan(in PlanInput) *Plan {
 		}
 		p.Lanes[i] = lane
 		if l.release != nil {
-			p.covered[l.release.Name] = coveredRelease{release: l.release, lane: lane}
+			c := coveredRelease{release: l.release, lane: lane, closure: in.States.Closed[l.release.Name]}
+			if c.closure == federation.ReleaseNotReady {
+				c.empty = &Lane{Subset: lane.Subset}
+			}
+			p.covered[l.release.Name] = c
 		}
 	}
 	p.baseline = p.Lanes[0]

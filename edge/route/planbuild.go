@@ -54,8 +54,8 @@ func newPlanBuilder(in *PlanInput) *planBuilder {
 		}
 	}
 	baseline := &b.lanes[0]
-	if in.Service != nil && in.Service.Baseline != nil {
-		baseline.selector = *in.Service.Baseline
+	if selector := in.States.Baseline(in.Service); selector != nil {
+		baseline.selector = *selector
 	} else {
 		baseline.empty = len(b.lanes) > 1
 	}

@@ -3,7 +3,6 @@ package workspace
 import (
 	"cmp"
 	"iter"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/route"
-	"github.com/grayfed/grayfed/federation"
 )
 
 // These limit what a plan lists.
@@ -48,7 +46,7 @@ func pairs(older, newer []config.Document) iter.Seq2[*config.Document, *config.D
 }
 
 // describe returns what the planned change does, for people.
-func (p *planner) describe(generation int64) api.Plan {
+func (p *planner) describe(generation int64) (api.Plan, error) {
 	changes := config.Diff(p.before, p.after)
 	plan := api.Plan{
 		Workspace: p.workspace, Generation: generation, Action: p.actionText, Differences: p.differences(changes), Kept: len(p.kept),
@@ -67,33 +65,8 @@ func (p *planner) describe(generation int64) api.Plan {
 			plan.Warnings = append(plan.Warnings, api.FileProblem(p.inFile(warning)))
 		}
 	}
-	for _, ref := range slices.Concat(changes.Added, changes.Changed) {
-		if ref.Kind == config.KindService {
-			plan.Warnings = append(plan.Warnings, p.baselineWarnings(ref)...)
-		}
-	}
-	return plan
-}
-
-// baselineWarnings warns if a service has instances, and its baseline matches none of them.
-func (p *planner) baselineWarnings(ref config.Ref) []api.FileProblem {
-	view := p.opts.Instances().Service(ref.Name)
-	n, _ := slices.BinarySearchFunc(p.after.Services, ref.Name, func(s *federation.Service, name string) int { return cmp.Compare(s.Name, name) })
-	baseline := p.after.Services[n].Baseline
-	if view == nil || len(view.Endpoints) == 0 || baseline == nil {
-		return nil
-	}
-	versions := make(map[string]bool)
-	for _, e := range view.Endpoints {
-		if baseline.Matches(e.Instance) {
-			return nil
-		}
-		versions[e.Version] = true
-	}
-	return []api.FileProblem{api.FileProblem(p.inFile(config.Problem{
-		File: p.workspace + "/" + ref.String(), Field: "spec.baseline", Found: baseline.String() + ", which matches no instance",
-		Allowed: "a baseline that does, or untagged requests get 503; the instances have the versions " + strings.Join(slices.Sorted(maps.Keys(versions))[:min(len(versions), maxExamples)], ", "),
-	}))}
+	err := p.checkInstances(&plan, changes)
+	return plan, err
 }
 
 // inFile moves a warning about a stored document to the proposal's file that has the same text.

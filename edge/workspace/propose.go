@@ -92,6 +92,9 @@ func (p *planner) validate() error {
 		expect(length >= 2*time.Second && length <= 24*time.Hour, "for", length, "2s to 24h")
 		expect(p.MinRequests >= 0, "min_requests", p.MinRequests, "0 or more")
 	}
+	for _, kind := range p.Accept {
+		expect(kind == api.RiskOlderBaseline || kind == api.RiskNoInstances || kind == api.RiskMovedUsers, "accept", kind, "older-baseline, no-instances or moved-users")
+	}
 	expect(len(p.Requests) <= maxSamples, "requests", len(p.Requests), fmt.Sprintf("at most %d", maxSamples))
 	return wrong.Err()
 }
@@ -154,7 +157,11 @@ func (p *planner) planInTurn(ctx context.Context, pointer *bundle.Pointer) (*api
 	if err := p.plan(ctx, pointer); err != nil {
 		return nil, err
 	}
-	return &api.Outcome{Plan: p.describe(pointer.Number)}, nil
+	plan, err := p.describe(pointer.Number)
+	if err != nil {
+		return nil, err
+	}
+	return &api.Outcome{Plan: plan}, p.checkAccepted(&plan)
 }
 
 // cancels reports whether the proposal ends a generation in progress.

@@ -20,6 +20,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 	"github.com/grayfed/grayfed/federation/wait"
 	"github.com/grayfed/grayfed/registry/bundle"
 )
@@ -43,6 +44,8 @@ type Options struct {
 	LastGoodFiles func() (*config.LastGood, error)
 	// Instances returns the instances that the edge knows.
 	Instances func() *federation.Snapshot
+	// ReleaseStates returns the states of the releases, by name.
+	ReleaseStates func() map[string]rollout.State
 	// Edges returns all edges of the federation, including this one.
 	Edges func() []Edge
 	// KnowsEdges reports whether Edges is complete. Until then, this edge ends no change.

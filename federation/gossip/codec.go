@@ -50,6 +50,7 @@ const (
 	kindRejected
 	kindRangeRequest
 	kindRangeReply
+	kindRelease
 )
 
 // nameHash hashes a federation's name. The hash separates federations that share a network by

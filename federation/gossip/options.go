@@ -162,6 +162,8 @@ type Options struct {
 	// OnRangeRequest and OnRangeReply get the messages of the consistency check from live peers.
 	OnRangeRequest func(edge string, request consistency.Request)
 	OnRangeReply   func(edge string, reply consistency.Reply)
+	// OnRelease gets what another edge has passed to [Gossip.SendRelease].
+	OnRelease func(edge string, data []byte)
 
 	// wrap lets tests cut the network.
 	wrap func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport

@@ -73,6 +73,8 @@ func (g *Gossip) dispatch(message []byte, now time.Time) error {
 		return handle(g, body, func(r *rangeRequest) { passOn(g, r.origin, g.opts.OnRangeRequest, r.Request) })
 	case kindRangeReply:
 		return handle(g, body, func(r *rangeReply) { passOn(g, r.origin, g.opts.OnRangeReply, r.decoded()) })
+	case kindRelease:
+		return handle(g, body, g.passOnRelease)
 	default:
 		return errSchema // a kind of a later version
 	}

@@ -34,7 +34,7 @@ func (s State) Blocked(spec *Spec, missing []Shortfall) string {
 	case spec.Paused:
 		return "its document has paused: true, so nobody gets it"
 	case len(missing) > 0:
-		return "not ready: " + describeMissing(missing)
+		return "not ready: " + DescribeMissing(missing)
 	}
 	return ""
 }

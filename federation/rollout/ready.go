@@ -40,8 +40,8 @@ func (s Shortfall) String() string {
 	return fmt.Sprintf("%s has %d of %d healthy instances in %s (%d registered)", s.Service, s.Healthy, s.Needed, place, s.Registered)
 }
 
-// describeMissing returns the first shortfalls as one line.
-func describeMissing(missing []Shortfall) string {
+// DescribeMissing returns the first shortfalls as one line.
+func DescribeMissing(missing []Shortfall) string {
 	const most = 3
 	var texts []string
 	for _, s := range missing[:min(len(missing), most)] {

@@ -80,7 +80,7 @@ func DefaultAnalysis() Analysis {
 // Check is a PromQL query whose values must stay within bounds.
 type Check struct {
 	Name, URL, Query  string
-	Min, Max          float64 // infinite if there is no bound
+	Min, Max          *float64 // nil if there is no bound
 	Interval, Timeout time.Duration
 	// Failures is the number of consecutive failed results that abort the release.
 	Failures int

@@ -97,7 +97,7 @@ const (
 )
 
 // last returns the run's newest change.
-func (r *Run) last() Change {
+func (r Run) last() Change {
 	if len(r.History) == 0 {
 		return Change{Phase: Idle}
 	}
@@ -105,7 +105,7 @@ func (r *Run) last() Change {
 }
 
 // Generation returns the generation of the run's newest change.
-func (r *Run) Generation() uint64 { return r.last().Generation }
+func (r Run) Generation() uint64 { return r.last().Generation }
 
 func (s State) aborted() bool { return s.Abort != nil && !s.Abort.Covers.Before(s.Run.Started) }
 

@@ -1,0 +1,115 @@
+package lane
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/forward/policy"
+	"github.com/grayfed/grayfed/federation/rollout"
+)
+
+// cohort is the users of one release.
+type cohort struct {
+	rollout.Cohort
+	*rollout.Users
+	name       string
+	attributes string // of Set-Cookie
+}
+
+func newCohort(r Release) cohort {
+	users := r.Spec.Users
+	if users.Cookie != "" {
+		users.StickyBy = append(slices.Clip(users.StickyBy), rollout.UserKey{Cookie: users.Cookie})
+	}
+	return cohort{
+		Cohort: rollout.NewCohort(r.Spec.Name, r.Percent), Users: &users, name: r.Spec.Name,
+		attributes: "; Path=/; HttpOnly; SameSite=Lax; Max-Age=" + strconv.Itoa(int(users.CookieMaxAge.Seconds())),
+	}
+}
+
+// side is what a request gets of one release.
+type side uint8
+
+const (
+	excluded side = iota // the baseline, but not by chance, so the analysis leaves it out
+	baseline
+	canary
+)
+
+func valueOf(r *filter.Request, key rollout.UserKey) string {
+	k := policy.HashKey(key)
+	return k.Value(&r.Request, r.Client)
+}
+
+func matches(r *filter.Request, m rollout.Match) bool {
+	for i := range m {
+		if valueOf(r, m[i].Key) == m[i].Equal {
+			return true
+		}
+	}
+	return false
+}
+
+// user returns the hash of the first key that a request has, or 0. A service's address stands for no user.
+func (c *cohort) user(r *filter.Request, inner bool) uint64 {
+	for _, key := range c.StickyBy {
+		if value := valueOf(r, key); value != "" && (!inner || !key.ClientIP) {
+			return rollout.HashUser(value)
+		}
+	}
+	return 0
+}
+
+// side returns a request's side and its user.
+func (c *cohort) side(r *filter.Request, s *Request) (side, uint64) {
+	user := c.user(r, s.inner)
+	switch {
+	case matches(r, c.Never):
+		return excluded, user
+	case matches(r, c.Always):
+		return canary, user
+	case user == 0 && (c.Cookie == "" || s.inner):
+		return excluded, 0
+	case user == 0:
+		user = rollout.HashUser(s.giveCookie(c))
+	}
+	if c.Contains(user) {
+		return canary, user
+	}
+	return baseline, user
+}
+
+// identify returns the user of a request with a tag, or 0. It may come from a service.
+func (r *running) identify(request *filter.Request, release string) uint64 {
+	for i := range r.cohorts {
+		if c := &r.cohorts[i]; c.name == release {
+			return c.user(request, true)
+		}
+	}
+	return 0
+}
+
+// giveCookie notes that the response sets a cohort's cookie, and returns its value.
+func (s *Request) giveCookie(c *cohort) string {
+	if s.visitor == "" {
+		s.visitor = newVisitor(&s.visitorBuffer)
+	}
+	if !slices.ContainsFunc(s.setCookies, func(other *cohort) bool { return other.Cookie == c.Cookie }) {
+		s.setCookies = append(s.setCookies, c)
+	}
+	return s.visitor
+}
+
+// SetCookies adds the cookies of a new visitor to the response.
+func (s *Request) SetCookies(r *filter.Request) {
+	for _, c := range s.setCookies {
+		start := len(r.Text)
+		r.Text = append(append(append(append(r.Text, c.Cookie...), '='), s.visitor...), c.attributes...)
+		if r.Request.Scheme == "https" {
+			r.Text = append(r.Text, "; Secure"...)
+		}
+		r.Response.Header.Add("Set-Cookie", exchange.View(r.Text[start:]))
+	}
+}

@@ -1,0 +1,205 @@
+// Package lane keeps a request in the same releases on its whole way through the services.
+//
+// The first edge puts the user into the cohorts of the running releases. The result travels as
+// x-release-tag and in W3C baggage, and later edges follow it. The package also counts the requests
+// for the analysis, and finds the services that drop the tag. Begin reading at [Assigner.Assign].
+package lane
+
+import (
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/route"
+	"github.com/grayfed/grayfed/federation/rollout"
+)
+
+// Release is a release that has a cohort.
+type Release struct {
+	Spec    *rollout.Spec
+	Percent float64
+	Meters  map[string]*rollout.Meter // by service
+}
+
+// Assigner gives requests their lanes. It is safe for concurrent use.
+type Assigner struct {
+	epoch   time.Time
+	running atomic.Pointer[running] // nil if no release has a cohort
+
+	servicesMu sync.Mutex // orders changes of services
+	services   atomic.Pointer[map[string]*Service]
+	addresses  atomic.Pointer[map[string]string] // see SetAddresses
+	calls      [callSlots]call
+}
+
+// running is the releases that have a cohort. It is immutable.
+type running struct {
+	cohorts  []cohort
+	measured map[string]*measured // by service
+}
+
+// measured is a service that a running release covers.
+type measured struct {
+	release  string
+	meter    *rollout.Meter
+	slowOver time.Duration
+}
+
+// New returns an assigner without releases and services.
+func New() *Assigner {
+	a := &Assigner{epoch: time.Now()}
+	a.services.Store(&map[string]*Service{})
+	a.addresses.Store(&map[string]string{})
+	return a
+}
+
+// SetReleases replaces the releases that have a cohort. Tags list them in this order.
+func (a *Assigner) SetReleases(releases []Release) {
+	if len(releases) == 0 {
+		a.running.Store(nil)
+		return
+	}
+	next := &running{measured: make(map[string]*measured)}
+	for _, r := range releases {
+		next.cohorts = append(next.cohorts, newCohort(r))
+		for service, meter := range r.Meters {
+			next.measured[service] = &measured{r.Spec.Name, meter, r.Spec.Analysis.SlowOver}
+		}
+	}
+	a.running.Store(next)
+}
+
+// Request is the lane state of one request. The zero value is ready for use.
+type Request struct {
+	// The caller sets these from the header as it arrived.
+	ReceivedID, Traceparent string
+	HasBaggage              bool
+
+	user          uint64 // see rollout.Request
+	inner         bool   // a service has sent it
+	visitor       string // the value of a new cookie
+	visitorBuffer [32]byte
+	setCookies    []*cohort
+	measured      *measured
+	calls         [2]pendingCall
+}
+
+// Reset forgets the request, and keeps its memory.
+func (s *Request) Reset() {
+	for _, c := range s.calls {
+		c.end()
+	}
+	clear(s.setCookies)
+	*s = Request{setCookies: s.setCookies[:0]}
+}
+
+// Assign sets the request's tag, and the header fields that carry it to the service. An accepted tag
+// is a decision that was taken before, and stays. trusts is whether the route accepts tags from this
+// client. Assign does not allocate.
+func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts bool) {
+	now := a.running.Load()
+	if now == nil && r.Tag.Value == "" && !s.HasBaggage && s.ReceivedID == "" && s.Traceparent == "" {
+		return
+	}
+	var carried baggage
+	if s.HasBaggage {
+		carried = readBaggage(r)
+	}
+	if trusts {
+		s.user = carried.user
+	}
+	var dropper *Service
+	switch {
+	case r.Tag.Accepted:
+	case trusts && carried.tag != "":
+		r.Tag = route.RequestTag{Value: carried.tag, Accepted: true}
+		r.Request.Header.Set(exchange.FieldXReleaseTag, carried.tag)
+		a.service(carried.service).count(r, restored)
+	default:
+		dropper = a.caller(r, s)
+		dropper.count(r, lost)
+		s.inner = dropper != nil
+	}
+	if now != nil {
+		a.decide(r, s, now, to)
+	}
+	if r.Tag.Accepted {
+		writeBaggage(r, s, to)
+		a.noteCall(r, s, to)
+	} else if carried.isPresent {
+		writeBaggage(r, s, nil)
+	}
+}
+
+// decide puts a request without a tag into the cohorts, and finds the meter that counts it.
+func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Service) {
+	m := now.measured[to.name]
+	if r.Tag.Accepted {
+		if s.measured = m; m != nil && s.user == 0 {
+			s.user = now.identify(r, m.release)
+		}
+		return
+	}
+	owner, fromInstance := (*a.addresses.Load())[r.Client]
+	named := s.inner
+	s.inner = s.inner || fromInstance
+	start := len(r.Text)
+	for i := range now.cohorts {
+		c := &now.cohorts[i]
+		side, user := c.side(r, s)
+		isMeasured := m != nil && m.release == c.name
+		if user != 0 && (s.user == 0 || isMeasured) {
+			s.user = user
+		}
+		if isMeasured && side != excluded {
+			s.measured = m
+		}
+		if side == canary {
+			r.Text = append(append(r.Text, c.name...), ',')
+		}
+	}
+	// With a user's key the lane goes on without a tag. The address may also be a proxy's.
+	if fromInstance && !named && s.user == 0 {
+		a.service(owner).count(r, lost)
+	}
+	r.Tag = route.RequestTag{Value: route.Baseline, Accepted: true, Assigned: true}
+	if len(r.Text) > start {
+		r.Tag.Value = exchange.View(r.Text[start : len(r.Text)-1])
+	}
+	r.Request.Header.Set(exchange.FieldXReleaseTag, r.Tag.Value)
+}
+
+// Measured reports whether [Request.Observe] will count the request.
+func (s *Request) Measured() bool { return s.measured != nil }
+
+// Outcome is how a request has ended.
+type Outcome struct {
+	// Release is the one that was decided on; "" is the baseline.
+	Release string
+	Failed  bool
+	// Latency is the time until the response header, or 0 if it says nothing about the version.
+	Latency time.Duration
+}
+
+// Observe counts a measured request for the analysis.
+func (a *Assigner) Observe(s *Request, o Outcome, now time.Time) {
+	if m := s.measured; o.Release == "" || o.Release == m.release {
+		m.meter.Observe(rollout.Request{Canary: o.Release != "", Failed: o.Failed, Slow: o.Latency > m.slowOver, User: s.user}, now.Sub(a.epoch))
+	}
+}
+
+// newVisitor returns 128 random bits as text.
+func newVisitor(buffer *[32]byte) string {
+	const digits = "0123456789abcdef"
+	var bits uint64
+	for i := range buffer {
+		if i%16 == 0 {
+			bits = rand.Uint64()
+		}
+		buffer[i], bits = digits[bits&15], bits>>4
+	}
+	return exchange.View(buffer[:])
+}

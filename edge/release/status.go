@@ -1,0 +1,127 @@
+package release
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
+)
+
+// lostTagsShown is how long the status names a service after it has last dropped a tag.
+const lostTagsShown = 15 * time.Minute
+
+// Status returns how far a release has come. The caller may modify its history.
+func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
+	v := m.view.Load()
+	state, facts, statuses := v.states[spec.Name], m.facts(v, spec), m.statuses(v)
+	s := api.ReleaseStatus{
+		Phase: state.Phase(), Generation: state.Generation, Percent: state.Percent(spec), Commands: state.Commands(spec),
+		Confirmed: m.isConfirmed(state), Missing: notNil(facts.Missing), Analysis: notNil(facts.Verdicts), Checks: notNil(facts.Checks),
+		LostTags: lostTags(statuses, facts.Now), Warnings: notNil(m.warnings(v, spec)), History: notNil(state.History()),
+	}
+	if s.Step = spec.StepAt(s.Percent); s.Phase == rollout.Complete {
+		s.Percent = 100
+	}
+	for _, e := range m.opts.Federation.Edges() {
+		status, known := statuses[e.ID]
+		s.Edges = append(s.Edges, api.ReleaseEdge{Edge: e.ID, Zone: e.Zone, Current: known && status.Digest == v.digest})
+	}
+	hold := summarize(spec, state, facts)
+	if hold.Reason == "" && !slices.ContainsFunc(slices.Collect(maps.Values(statuses)), func(s status) bool { return s.ReachesEtcd }) {
+		hold.Reason = "the next step waits for etcd, which no edge reaches; abort works without it"
+	}
+	for _, result := range facts.Checks {
+		if hold.Reason == "" && result.Outcome != rollout.CheckPass {
+			hold.Reason = "webhook " + result.Name + " has not agreed, and is called again: " + result.Detail
+		}
+	}
+	s.Summary, s.Remaining = cmp.Or(hold.Reason, "beginning the step to "+formatPercent(spec.PercentAfter(s.Percent))), federation.Duration(hold.Remaining.Round(time.Second))
+	if hold.Reason == "" && spec.Webhooks != nil {
+		s.Summary = "calling the webhooks for the step to " + formatPercent(spec.PercentAfter(s.Percent))
+	}
+	return s
+}
+
+// summarize returns what a release waits for, or how it has ended.
+func summarize(spec *rollout.Spec, state rollout.State, facts rollout.Facts) rollout.Hold {
+	var text string
+	switch c := state.Latest(); {
+	case c.Phase.InProgress():
+		return state.Hold(spec, facts)
+	case state.Outdated(spec):
+		text = "an earlier version is " + string(c.Phase) + "; the document selects other instances now, and only tags reach them"
+	case c.Phase == rollout.Aborted:
+		text = "aborted by " + c.Author + ": " + c.Reason
+	case c.Phase == rollout.Complete:
+		text = "all users have it"
+	case spec.Paused:
+		text = "its document has paused: true, so nobody gets it"
+	case spec.Ready != nil && len(facts.Missing) > 0:
+		text = "not ready, so not even tags reach it: " + rollout.DescribeMissing(facts.Missing)
+	case len(spec.Steps) == 0:
+		text = "only tags reach it, because its document has no steps"
+	default:
+		text = "not started, so only tags reach it"
+	}
+	return rollout.Hold{Reason: text}
+}
+
+// overrides returns the promotions of a release that decide a baseline.
+func (v *view) overrides(release string) (promotions []rollout.Promotion) {
+	for _, p := range v.states[release].Promotions() {
+		if active := v.baselines.Override(p.Service); active != nil && active.Release == release && active.Time.Equal(p.Time) {
+			promotions = append(promotions, p)
+		}
+	}
+	return promotions
+}
+
+func (m *Manager) warnings(v *view, spec *rollout.Spec) (warnings []string) {
+	state := v.states[spec.Name]
+	if v.specs[spec.Name] == nil {
+		warnings = append(warnings, "no document of edge "+m.self+" declares this release")
+	}
+	for _, p := range v.overrides(spec.Name) {
+		warnings = append(warnings, fmt.Sprintf("the baseline of %s is %s only because of this release; name it in the Service document", p.Service, p.Baseline))
+	}
+	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
+		baseline := v.baselines.Of(service)
+		needed := rollout.Spec{Release: &federation.Release{Services: map[string]federation.Selector{service: baseline}}}
+		switch {
+		case state.Phase() != rollout.Aborted:
+		case baseline.Equal(spec.Services[service]):
+			warnings = append(warnings, fmt.Sprintf("users still get %s of %s, because that is its baseline; change the Service document, or use grayfed rollback", baseline, service))
+		case len(m.missing(v, &needed)) > 0:
+			warnings = append(warnings, fmt.Sprintf("the baseline of %s (%s) has no healthy instance, so its users get 503", service, baseline))
+		}
+	}
+	return warnings
+}
+
+// lostTags adds up what the edges have counted.
+func lostTags(statuses map[string]status, now time.Time) []api.LostTags {
+	sums := make(map[string]api.LostTags)
+	for _, s := range statuses {
+		for _, l := range s.LostTags {
+			sum := sums[l.Service]
+			if sum.Service, sum.Lost, sum.Restored = l.Service, sum.Lost+l.Lost, sum.Restored+l.Restored; l.Last.After(sum.Last) {
+				sum.Last = l.Last
+			}
+			sums[l.Service] = sum
+		}
+	}
+	maps.DeleteFunc(sums, func(_ string, l api.LostTags) bool { return now.Sub(l.Last) > lostTagsShown })
+	return notNil(slices.SortedFunc(maps.Values(sums), func(a, b api.LostTags) int { return cmp.Compare(a.Service, b.Service) }))
+}
+
+func notNil[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

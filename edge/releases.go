@@ -1,0 +1,49 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"slices"
+
+	"github.com/grayfed/grayfed/edge/release"
+	"github.com/grayfed/grayfed/federation"
+)
+
+func (e *Edge) newReleases(context.Context) error {
+	e.releases = release.New(release.Options{
+		Bootstrap: e.bootstrap, Store: e.releaseStates, Federation: releaseFederation{e}, Catalog: e.catalog, Lanes: e.lanes,
+		Route: func(states federation.ReleaseStates, services []*federation.Service, releases []*federation.Release) {
+			e.forwarder.SetReleaseStates(states)
+			e.monitor.SetLanes(services, releases)
+		},
+		Send: e.gossip.SendRelease, TLS: func(host string) *tls.Config { return e.urlTLS.Config(host) },
+		Publish: e.publish, Now: e.now, Log: e.logs.Unlimited, Registerer: e.metrics,
+	})
+	return nil
+}
+
+// releaseFederation implements [release.Federation].
+type releaseFederation struct{ edge *Edge }
+
+func (f releaseFederation) Edges() []federation.Edge {
+	others := slices.DeleteFunc(f.edge.members.All(), func(e federation.Edge) bool {
+		return e.ID == f.edge.self.ID || e.Status == federation.EdgeDead || e.Status == federation.EdgeLeft
+	})
+	return slices.SortedFunc(slices.Values(append(others, f.edge.self)), func(a, b federation.Edge) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+func (f releaseFederation) ReachesEtcd() bool {
+	status := f.edge.registry.Status()
+	return status.Synced && status.StaleSince.IsZero()
+}
+
+func (f releaseFederation) Agrees() bool {
+	e, docs := f.edge, f.edge.config.Documents()
+	others := f.Edges()
+	if e.members.IsIsolated() { // this may be the edge that is cut off
+		others = e.members.Registrations()
+	}
+	return e.notReady() == nil && docs.Problem == nil &&
+		!slices.ContainsFunc(others, func(other federation.Edge) bool { return other.ID != e.self.ID && other.Config != docs.Hash })
+}

@@ -1,0 +1,126 @@
+package workspace
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
+)
+
+// problemAt returns a problem with a field of a document of this workspace, at its place in the proposal's files.
+func (p *planner) problemAt(ref config.Ref, field, found, allowed string) config.Problem {
+	line, column := p.after.Position(ref, field)
+	return p.inFile(config.Problem{File: p.workspace + "/" + ref.String(), Line: line, Column: column, Field: field, Found: found, Allowed: allowed})
+}
+
+// checkInstances adds to a plan what only the running federation can know about the changed documents.
+// The error is a [config.Problems].
+func (p *planner) checkInstances(plan *api.Plan, changes config.Changes) error {
+	states := p.opts.ReleaseStates()
+	before, after := rollout.NewBaselines(p.before.Services, states), rollout.NewBaselines(p.after.Services, states)
+	var problems config.Problems
+	for _, ref := range slices.Concat(changes.Added, changes.Changed) {
+		if ref.Kind == config.KindService {
+			p.checkBaseline(plan, ref, before, after)
+		} else if spec := specOf(p.after, ref); spec != nil {
+			problems = append(problems, p.checkRelease(plan, ref, spec, states)...)
+		}
+	}
+	for _, ref := range changes.Removed {
+		if state := states[ref.Name]; ref.Kind == config.KindRelease && state.Phase().InProgress() {
+			plan.Warnings = append(plan.Warnings, api.FileProblem{File: p.workspace + "/" + ref.String(),
+				Found: fmt.Sprintf("no document for a release that is %s at %g%%", state.Phase(), state.Latest().Percent), Allowed: "the document, or the release stops and its users get the baseline"})
+		}
+	}
+	if problems != nil && p.files != nil { // nothing may block a rollback or a resolve
+		return problems
+	}
+	return nil
+}
+
+func specOf(docs *config.Documents, ref config.Ref) *rollout.Spec {
+	if n, found := slices.BinarySearchFunc(docs.Specs, ref.Name, func(s *rollout.Spec, name string) int { return strings.Compare(s.Name, name) }); found && ref.Kind == config.KindRelease {
+		return docs.Specs[n]
+	}
+	return nil
+}
+
+func (p *planner) checkBaseline(plan *api.Plan, ref config.Ref, before, after rollout.Baselines) {
+	const field = "spec.baseline"
+	baseline := after.Of(ref.Name)
+	if undone := before.Regression(ref.Name, after); undone != nil {
+		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskOlderBaseline, FileProblem: api.FileProblem(p.problemAt(ref, field,
+			fmt.Sprintf("%s, which release %s replaced by %s on %s", baseline, undone.Release, undone.Baseline, undone.Time.Format("2006-01-02")),
+			fmt.Sprintf("%s, or all users go back to the older version", before.Of(ref.Name))))})
+	}
+	if versions := p.unmatched(ref.Name, baseline); versions != "" {
+		plan.Warnings = append(plan.Warnings, api.FileProblem(p.problemAt(ref, field, baseline.String()+", which matches no instance",
+			"a baseline that does, or untagged requests get 503; the instances have the versions "+versions)))
+	}
+}
+
+// checkRelease returns the problems of a new or changed release, and adds its risks and warnings to the plan.
+func (p *planner) checkRelease(plan *api.Plan, ref config.Ref, spec *rollout.Spec, states map[string]rollout.State) (problems config.Problems) {
+	old, state := specOf(p.before, ref), states[spec.Name]
+	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
+		selector := spec.Services[service]
+		if versions := p.unmatched(service, selector); versions != "" && len(spec.Steps) > 0 && (old == nil || len(old.Steps) == 0 || !old.Services[service].Equal(selector)) {
+			plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskNoInstances, FileProblem: api.FileProblem(p.problemAt(ref, "spec.services."+service,
+				selector.String()+", which matches no instance", "a selector that does, unless its instances come later; the instances have the versions "+versions))})
+		}
+	}
+	if !state.Phase().InProgress() {
+		return nil
+	}
+	now := fmt.Sprintf("while the release is %s at %g%%", state.Phase(), state.Latest().Percent)
+	warn := func(field, found, allowed string) {
+		plan.Warnings = append(plan.Warnings, api.FileProblem(p.problemAt(ref, field, found+" "+now, allowed)))
+	}
+	switch rival, service := rollout.Rival(spec, states); {
+	case len(spec.Steps) == 0:
+		warn("spec", "no steps", "steps, or the release stops and its users get the baseline")
+	case rival != "":
+		problems = append(problems, p.problemAt(ref, "spec.services."+service, fmt.Sprintf("service %s, of which release %s is %s too", service, rival, states[rival].Phase()),
+			"one release in progress for each service; abort one, or wait until it is complete"))
+	case state.Outdated(spec):
+		warn("spec.services", "other instances", "the same ones, or the release begins again at its first step")
+	case old != nil && state.Latest().Percent > 0 && (!slices.Equal(old.Users.StickyBy, spec.Users.StickyBy) || old.Users.Cookie != spec.Users.Cookie):
+		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskMovedUsers, FileProblem: api.FileProblem(p.problemAt(ref, "spec.users",
+			"other keys for users "+now, "the same keys until it has ended, or users change sides"))})
+	}
+	return problems
+}
+
+// unmatched returns the versions of a service's instances if it has some, and the selector matches none.
+func (p *planner) unmatched(service string, selector federation.Selector) string {
+	view := p.opts.Instances().Service(service)
+	if view == nil || len(view.Endpoints) == 0 {
+		return ""
+	}
+	versions := make(map[string]bool)
+	for _, e := range view.Endpoints {
+		if selector.Matches(e.Instance) {
+			return ""
+		}
+		versions[cmp.Or(e.Version, `""`)] = true
+	}
+	return strings.Join(slices.Sorted(maps.Keys(versions))[:min(len(versions), maxExamples)], ", ")
+}
+
+// checkAccepted returns an error if an apply has risks that the caller has not accepted.
+func (p *planner) checkAccepted(plan *api.Plan) error {
+	open := slices.DeleteFunc(slices.Clone(plan.Risks), func(r api.Risk) bool { return slices.Contains(p.Accept, r.Kind) })
+	if len(open) == 0 || p.action != api.ActionApply {
+		return nil
+	}
+	refused := problem(http.StatusConflict, api.ProblemRisk, "Risk Not Accepted", fmt.Sprintf("nothing was changed: accept the risk %s if this is meant: %s", open[0].Kind, config.Problem(open[0].FileProblem)))
+	refused.Risks = open
+	return refused
+}
