@@ -16,6 +16,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // schema is as much of JSON Schema as openapi.json uses.
@@ -72,6 +73,8 @@ func goTypes() map[string]any {
 		"Reroute": api.Reroute{}, "Destination": api.Destination{}, "FileProblem": api.FileProblem{},
 		"Generation": federation.Generation{}, "Progress": api.Progress{}, "EdgeProgress": api.EdgeProgress{}, "History": api.History{},
 		"Workspaces": api.Workspaces{}, "Workspace": api.Workspace{}, "DocumentTexts": api.DocumentTexts{}, "DocumentText": api.DocumentText{},
+		"ReleaseStep": rollout.Step{}, "ReleaseStatus": api.ReleaseStatus{}, "ReleaseEdge": api.ReleaseEdge{}, "Shortfall": rollout.Shortfall{}, "Verdict": rollout.Verdict{},
+		"Counts": rollout.Counts{}, "CheckResult": rollout.CheckResult{}, "LostTags": api.LostTags{}, "ReleaseChange": rollout.Change{}, "ReleaseCommand": api.ReleaseCommand{}, "Risk": api.Risk{},
 		"Secrets": api.Secrets{}, "Secret": api.Secret{}, "SecretValue": api.SecretValue{},
 	}
 }
@@ -247,6 +250,11 @@ func describeType(t reflect.Type) string {
 	case reflect.Map:
 		return "mapping to " + describeType(t.Elem())
 	case reflect.Struct:
+		for name, value := range goTypes() {
+			if reflect.TypeOf(value) == t {
+				return name
+			}
+		}
 		return t.Name()
 	case reflect.Bool:
 		return "boolean"

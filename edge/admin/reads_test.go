@@ -16,6 +16,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // TestSlowReadersCostLittleMemory: clients ask for a long list and do not read it.
@@ -194,7 +195,7 @@ func TestReleases(t *testing.T) {
 		t.Errorf("without a release: %s", got)
 	}
 	populate(t, r)
-	beta := api.Release{Name: "v2-beta", Fallback: federation.Permissive, Services: map[string]api.Canaries{
+	beta := api.Release{Name: "v2-beta", Workspace: "shop", Steps: []rollout.Step{}, Status: idleStatus(), Fallback: federation.Permissive, Services: map[string]api.Canaries{
 		"user-service": {Selector: federation.Selector{Version: "v2-beta"}, Instances: 3, Usable: 1, Zones: map[string]int{"az1": 0, "az2": 1}},
 	}}
 	all, err := r.client().Releases(t.Context())

@@ -19,6 +19,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 	"github.com/grayfed/grayfed/registry"
 )
 
@@ -57,6 +58,7 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 		Registry:         func() Registry { return r.registry },
 		Status:           r.state,
 		Documents:        r.state,
+		Releases:         func() Releases { return r.state },
 		Explainer:        r.state,
 		Failover:         r.state.Failover,
 		Events:           r.events,
@@ -376,6 +378,29 @@ func (s *state) Releases() []*federation.Release {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.releases
+}
+
+// Spec, Status and Command are fakes. The tests of package edge run real releases.
+func (s *state) Spec(name string) (*rollout.Spec, error) {
+	for _, r := range s.Releases() {
+		if r.Name == name {
+			return &rollout.Spec{Release: r, Workspace: "shop"}, nil
+		}
+	}
+	return nil, problem(http.StatusNotFound, api.ProblemNoRelease, "No Such Release", "")
+}
+
+func (*state) Status(*rollout.Spec) api.ReleaseStatus { return idleStatus() }
+
+func idleStatus() api.ReleaseStatus {
+	return api.ReleaseStatus{
+		Phase: rollout.Idle, Commands: []rollout.Command{}, Edges: []api.ReleaseEdge{}, Missing: []rollout.Shortfall{}, Analysis: []rollout.Verdict{},
+		Checks: []rollout.CheckResult{}, LostTags: []api.LostTags{}, Warnings: []string{}, History: []rollout.Change{},
+	}
+}
+
+func (*state) Command(context.Context, *rollout.Spec, rollout.Command, api.ReleaseCommand, string) error {
+	return nil
 }
 
 func (s *state) Config(key string) api.Config {

@@ -22,6 +22,7 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/workspace"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 	"github.com/grayfed/grayfed/registry/bundle"
 	"github.com/grayfed/grayfed/registry/etcd"
 	"github.com/grayfed/grayfed/registry/etcdtest"
@@ -92,6 +93,7 @@ func newWorkspaceRig(t *testing.T) *workspaceRig {
 	log := slog.New(slog.DiscardHandler)
 	manager, err := workspace.New(workspace.Options{
 		Instances:     federation.NewCatalog(federation.CatalogOptions{}).Snapshot,
+		ReleaseStates: func() map[string]rollout.State { return nil },
 		LastGoodFiles: func() (*config.LastGood, error) { return nil, os.ErrNotExist },
 		KnowsEdges:    func() bool { return true },
 		Bootstrap:     b, Store: bundle.NewStore(client, "/test"), Target: r, Edges: r.edges,

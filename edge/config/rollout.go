@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/rollout"
 )
@@ -37,16 +39,18 @@ func (doc *draft) decodeRollout(s *rollout.Spec) {
 }
 
 func decodeReady(r *rollout.Ready, o *object) {
-	const allowed = "all, any, or a list of zones"
-	zones := "all"
-	if e := o.entries["zones"]; o.d.describing || e == nil || resolve(e.value).Content == nil {
+	e := o.entries["zones"]
+	isList := e != nil && resolve(e.value).Kind == yaml.SequenceNode
+	if isList || o.d.describing {
+		isZone := func(name string) bool { return federation.ValidName(name) && name != "all" && name != "any" }
+		o.texts("zones", &r.Zones, maxList).notEmpty("an empty list", "all, any, or zones").check(isZone, "a zone's name; all and any need no list")
+	}
+	if !isList {
+		var zones string
 		read(o, "zones", &zones, form{is: aWord, words: []string{"all", "any"}}, func(k *key, f form) (string, bool) {
-			return k.node.Value, k.expect(slices.Contains(f.words, k.node.Value), allowed)
+			return k.node.Value, k.expect(slices.Contains(f.words, k.node.Value), "all, any, or a list of zones")
 		}).or("all").doc("Where: in each cluster of each zone in which the baseline is healthy (all), in all zones together (any), or in each zone of a list.")
 		r.AllZones = zones == "all"
-	}
-	if e := o.entries["zones"]; o.d.describing || e != nil && resolve(e.value).Content != nil {
-		o.texts("zones", &r.Zones, maxList).check(func(zone string) bool { return federation.ValidName(zone) && zone != "all" && zone != "any" }, "a zone's name; all and any need no list")
 	}
 	o.integer("min_instances", &r.MinInstances, 1, 10_000).or(1).doc("How many in each of these places.")
 }
@@ -66,7 +70,7 @@ func decodeSteps(steps *[]rollout.Step, o *object) *key {
 		}
 	})
 	return k.notEmpty("an empty list", "at least one step").otherwise("only tags reach the release").
-		doc("Growing shares of users, from grayfed release start on. After the last step the release is the baseline.")
+		doc("Growing shares of users, from grayfed release start on; after the last step the release is the baseline.")
 }
 
 const (
@@ -76,7 +80,7 @@ const (
 
 func decodeUsers(u *rollout.Users, o *object) {
 	keys := mappings(o, "sticky_by", &u.StickyBy, maxUserKeys, decodeUserKey).notEmpty("an empty list", "at least one key").
-		otherwise("client_ip, or only the cookie of set_cookie").doc("What identifies a user; the first key that a request has is used. A request without any gets the baseline.")
+		otherwise("client_ip, or only the cookie of set_cookie").doc("What identifies a user; the first key that a request has is used, and a request without any gets the baseline.")
 	cookie := o.optional("set_cookie", "Gives visitors without any of the keys a cookie that identifies them.", func(o *object) {
 		// The cookie is set on all routes, so it must not replace one of an application.
 		o.text("name", &u.Cookie).or(cookiePrefix+"-user").doc("Name of the cookie, beginning with "+cookiePrefix+".").
@@ -93,7 +97,7 @@ func decodeUsers(u *rollout.Users, o *object) {
 		cookie.reject("set_cookie with client_ip, which every request has", "only one of them")
 	}
 	o.optional("always", "Requests with any of these values get the release from the first step on.", func(o *object) { decodeUserMatch(&u.Always, o) })
-	o.optional("never", "Requests with any of these values get the baseline until the release is complete. This wins over always.", func(o *object) { decodeUserMatch(&u.Never, o) })
+	o.optional("never", "Requests with any of these values get the baseline until the release is complete, even if always matches.", func(o *object) { decodeUserMatch(&u.Never, o) })
 }
 
 func validKeyName(name string) bool {
@@ -106,7 +110,7 @@ func decodeUserKey(k *rollout.UserKey, o *object) {
 	o.text("header", &k.Header).check(validKeyName, keyNameRule).doc("Name of a header.")
 	o.text("cookie", &k.Cookie).check(validKeyName, keyNameRule).doc("Name of a cookie.")
 	o.text("query", &k.Query).check(validKeyName, keyNameRule).doc("Name of a query parameter.")
-	o.flag("client_ip", &k.ClientIP).doc("The client's IP address. Behind a load balancer it needs trusted_proxies.")
+	o.flag("client_ip", &k.ClientIP).doc("The client's IP address; behind a load balancer it needs trusted_proxies.")
 	const allowed = "one of header, cookie, query (with a name) and client_ip (true)"
 	if o.rejectName("claim", noClaims, allowed); o.entries["claim"] == nil && (len(o.order) != 1 || *k == rollout.UserKey{}) {
 		o.reject(fmt.Sprint(len(o.order), " keys"), allowed)
@@ -148,17 +152,17 @@ func (doc *draft) decodeAnalysis(a *rollout.Analysis, o *object) {
 		o.number("tolerate", &a.TolerateSlow, 1, 100).or(a.TolerateSlow).doc("How many times the baseline's rate the canaries may have.")
 	})
 	o.integer("min_requests", &a.MinRequests, 0, math.MaxInt32).or(a.MinRequests).
-		doc("Requests without an error that canaries and baseline of each service must answer in a step. With fewer, the step lasts longer.")
+		doc("Requests without an error that canaries and baseline of each service must answer in a step; with fewer, the step lasts longer.")
 	mappings(o, "checks", &a.Checks, maxChecks, doc.decodeCheck).doc("PromQL queries that must pass before a step ends.")
 }
 
 func (doc *draft) decodeCheck(c *rollout.Check, o *object) {
 	o.identifier("name", &c.Name).doc("Names the check in the status.")
 	decodeURL(&c.URL, o).doc("Base URL of Prometheus, or of a server with its API.")
-	o.text("query", &c.Query).required("a PromQL expression").notEmpty("an empty text", "a PromQL expression").doc("An instant query. Each of its values must be within the bounds.")
+	o.text("query", &c.Query).required("a PromQL expression").notEmpty("an empty text", "a PromQL expression").doc("An instant query, whose values must all be within the bounds.")
 	bound := func(name, meaning string) *float64 {
 		var value float64
-		if o.number(name, &value, -1e15, 1e15).otherwise("no bound").doc(meaning).accepted() {
+		if o.number(name, &value, -1e12, 1e12).otherwise("no bound").doc(meaning).accepted() {
 			return &value
 		}
 		return nil
@@ -168,7 +172,7 @@ func (doc *draft) decodeCheck(c *rollout.Check, o *object) {
 		o.reject("no bounds, or min above max", "min, max, or both in this order")
 	}
 	o.duration("interval", &c.Interval, time.Second, time.Hour).or(15 * time.Second).doc("Time between two queries.")
-	o.duration("timeout", &c.Timeout, 100*time.Millisecond, time.Minute).or(5 * time.Second).doc("How long a query may take. An error or a timeout holds the step, and never aborts.")
+	o.duration("timeout", &c.Timeout, 100*time.Millisecond, time.Minute).or(5 * time.Second).doc("How long a query may take; an error or a timeout holds the step, and never aborts.")
 	o.integer("failures", &c.Failures, 1, 100).or(2).doc("Consecutive failed results that abort the release.")
 	o.choice("on_empty", (*string)(&c.OnEmpty), string(rollout.CheckHold), string(rollout.CheckPass), string(rollout.CheckFail)).
 		or(string(rollout.CheckHold)).doc("What an answer without a value, or with NaN, counts as.")
@@ -177,7 +181,7 @@ func (doc *draft) decodeCheck(c *rollout.Check, o *object) {
 
 func (doc *draft) decodeWebhook(w *rollout.Webhook, o *object) {
 	o.identifier("name", &w.Name).doc("Names the webhook in the status.")
-	decodeURL(&w.URL, o).doc("Gets a POST with JSON, signed as Standard Webhooks describes. It is repeated until it is answered with 2xx.")
+	decodeURL(&w.URL, o).doc("Gets a POST with JSON, signed as Standard Webhooks describes, again and again until it answers with 2xx.")
 	events := []string{string(rollout.BeforeStep), string(rollout.AfterStep)}
 	var when []string
 	read(o, "when", &when, form{is: aWord, words: events, list: len(events)}, listOf(parseWord)).or(events).

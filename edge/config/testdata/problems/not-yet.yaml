@@ -10,7 +10,7 @@
   metadata: { name: v2 }
   spec:
     services: { users: { version: v2 } }
-    cohort: { percent: 5 }
+    schedule: { percent: 5 }
 - apiVersion: grayfed/v1
   kind: Service
   metadata: { name: users }
