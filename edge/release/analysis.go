@@ -33,11 +33,11 @@ const (
 	repeatReport = 5 * time.Second
 )
 
-// updateRuns gives each release in progress its meters. The caller holds mu.
+// updateRuns gives each release in progress its meters, if the edge has its document. The caller holds mu.
 func (m *Manager) updateRuns(v *view) {
 	maps.DeleteFunc(m.runs, func(name string, r *run) bool { return !v.states[name].Run.Measured.Equal(r.measured) })
 	for name, s := range v.states {
-		if s.Phase().InProgress() && m.runs[name] == nil {
+		if spec := v.specs[name]; s.Phase().InProgress() && m.runs[name] == nil && spec != nil && !s.Outdated(spec) {
 			r := &run{measured: s.Run.Measured, id: rand.Uint64N(1 << 32), meters: make(map[string]*rollout.Meter), reports: make(rollout.Reports), sentAt: make(map[string]time.Time)}
 			for service := range s.Run.Services {
 				r.meters[service] = new(rollout.Meter)

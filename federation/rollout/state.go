@@ -198,9 +198,11 @@ func (s State) Validate(now time.Time) error {
 			return fmt.Errorf("change %d is out of range", c.Generation)
 		}
 	}
-	switch {
+	switch last := s.Run.last(); {
 	case !federation.ValidName(s.Release):
 		return fmt.Errorf("%s is not the name of a release", federation.Quote(s.Release))
+	case last.Phase == Aborted || last.Phase == Running && last.Percent == 0:
+		return fmt.Errorf("a run cannot be %s at %g%%", last.Phase, last.Percent)
 	case len(history) == 0 || len(s.Run.History) > MaxHistory:
 		return fmt.Errorf("%d changes, allowed 1 to %d", len(history), MaxHistory)
 	case s.Generation > uint64(limit.UnixNano()) || slices.ContainsFunc(times, limit.Before):
