@@ -94,10 +94,10 @@ balancers: # programs for the tests of deploy/loadbalancer and cmd/peerbench
 
 # Debian's package would also install a server and start it.
 .PHONY: promtool
-promtool: # checks the alerts of deploy/prometheus
-	@command -v promtool >/dev/null || [ -x .cache/promtool ] || { apt-get update -qq && rm -rf .cache/prometheus && \
+promtool: # checks the alerts of deploy/prometheus; its server answers the checks of edge/release
+	@command -v promtool >/dev/null && command -v prometheus >/dev/null || [ -x .cache/prometheus-server ] || { apt-get update -qq && rm -rf .cache/prometheus && \
 		mkdir -p .cache/prometheus && cd .cache/prometheus && apt-get -o APT::Sandbox::User=root download -qq prometheus && \
-		dpkg-deb -x prometheus_*.deb . && mv usr/bin/promtool .. && cd .. && rm -r prometheus; }
+		dpkg-deb -x prometheus_*.deb . && mv usr/bin/promtool .. && mv usr/bin/prometheus ../prometheus-server && cd .. && rm -r prometheus; }
 
 .PHONY: browser
 browser: # for the test of CORS

@@ -30,6 +30,15 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests of route {{ $labels.route }} fail with 5xx."
           description: "grayfed get instances says which instances fail, and the access log why each request did. If a release was started recently, stop it."
 
+      - alert: GrayfedReleaseAborted
+        expr: |
+          max by (job, release) (grayfed_release_phase{phase="aborted"})
+          and max by (job, release) (max_over_time(grayfed_release_phase{phase!="aborted"}[1h]))
+        labels: { severity: warning }
+        annotations:
+          summary: "Release {{ $labels.release }} was aborted within the last hour."
+          description: "Its users get the baseline. grayfed release status {{ $labels.release }} says who aborted it, and why."
+
       - alert: GrayfedStandbyInService
         expr: grayfed_failover_in_service == 1 and on (job, instance) grayfed_failover_standby_armed
         labels: { severity: critical }

@@ -83,7 +83,11 @@ func startStandby(t *testing.T) (data, admin string) {
 	certs := consultest.Issue(t)
 	dir := t.TempDir()
 	documents := filepath.Join(dir, "documents.yaml")
-	if err := os.WriteFile(documents, []byte("[{ id: fails, path: /fails, upstream: 'http://127.0.0.1:1' }]"), 0o600); err != nil {
+	if err := os.WriteFile(documents, []byte(`
+- { id: fails, path: /fails, upstream: "http://127.0.0.1:1" }
+- { apiVersion: grayfed/v1, kind: Service, metadata: { name: users }, spec: { baseline: { version: v1 } } }
+- { apiVersion: grayfed/v1, kind: Release, metadata: { name: v2 }, spec: { services: { users: { version: v2 } } } }
+`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	process, err := config.ParseBootstrap("edge.yaml", fmt.Appendf(nil, `

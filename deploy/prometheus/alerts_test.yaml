@@ -105,3 +105,13 @@ tests:
           - { labels: '{file="soon.crt", severity="warning"}', value: 1 }
           - { labels: '{file="today.crt", severity="warning"}', value: 1 }
           - { labels: '{file="today.crt", severity="critical"}', value: 1 }
+
+  - name: an abort is a warning for an hour
+    interval: 1m
+    input_series:
+      - { series: 'grayfed_release_phase{job="grayfed", instance="az1", release="v2", phase="running"}', values: 1x9 stale }
+      - { series: 'grayfed_release_phase{job="grayfed", instance="az1", release="v2", phase="aborted"}', values: _x10 1x110 }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertname="GrayfedReleaseAborted"})', eval_time: 5m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertname="GrayfedReleaseAborted"})', eval_time: 15m, exp_samples: [{ labels: "{}", value: 1 }] }
+      - { expr: 'count(ALERTS{alertname="GrayfedReleaseAborted"})', eval_time: 90m, exp_samples: [] }

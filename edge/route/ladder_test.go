@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/route"
+	"github.com/grayfed/grayfed/federation"
 )
 
 func TestValidTag(t *testing.T) {
 	for tag, want := range map[string]bool{
 		"v2-beta": true, "2": true, "a.b_c-d": true, strings.Repeat("a", 128): true,
-		"": false, "-v2": false, "v2 beta": false, "v2,v3": false, "v2\x00": false, "vé": false, strings.Repeat("a", 129): false,
+		"": false, "-v2": false, "v2 beta": false, "v2,": false, ",v2": false, "v2,,v3": false, "v2,v3": true, "v2 , v3": true, "v2\x00": false, "vé": false, strings.Repeat("a", 129): false,
 	} {
 		if got := route.ValidTag(tag); got != want {
 			t.Errorf("ValidTag(%q) = %v", tag, got)
@@ -48,7 +49,7 @@ func TestNames(t *testing.T) {
 		}
 		seen[rung.String()] = true
 	}
-	for reason := range route.ReasonPanic + 1 {
+	for reason := range route.ReasonReleaseNotReady + 1 {
 		if name := reason.String(); name == "" || seen[name] && reason != route.ReasonPanic {
 			t.Errorf("reason %d is called %q", reason, name)
 		}
@@ -59,10 +60,29 @@ func TestNames(t *testing.T) {
 	}
 }
 
+func TestDecideFollowsStatesAndLists(t *testing.T) {
+	in := route.PlanInput{Name: "users", Topology: new(route.Topology), States: federation.ReleaseStates{Closed: map[string]federation.Closure{
+		"aborted": federation.ReleaseAborted, "early": federation.ReleaseNotReady, "early-permissive": federation.ReleaseNotReady,
+	}}}
+	for _, name := range []string{"open", "second", "aborted", "early", "early-permissive"} {
+		in.Releases = append(in.Releases, &federation.Release{Name: name, Services: map[string]federation.Selector{"users": {Version: name}}})
+	}
+	in.Releases[4].Fallback = federation.Permissive
+	in.Releases = append(in.Releases, &federation.Release{Name: "elsewhere"})
+	for tag, want := range map[string]string{
+		"elsewhere, open,second": "open in-release", "aborted,second": "second in-release", "elsewhere,unknown": "baseline not-in-release",
+		"aborted": "baseline release-aborted", "early": "early release-not-ready", "early-permissive": "baseline release-not-ready", "baseline": "baseline not-in-cohort",
+	} {
+		if d := route.NewPlan(in).Decide(route.RequestTag{Value: tag, Accepted: true}); d.Lane.Subset+" "+d.Reason.String() != want {
+			t.Errorf("%s: got %s %s, want %s", tag, d.Lane.Subset, d.Reason, want)
+		}
+	}
+}
+
 // TestDecideAllocatesNothing: the whole decision of a request.
 func TestDecideAllocatesNothing(t *testing.T) {
 	plan := route.NewPlan(benchPlan(100, 3))
-	for _, tag := range []string{"", "canary-1", "unknown"} {
+	for _, tag := range []string{"", "canary-1", "unknown", "unknown, canary-1", "baseline"} {
 		allocated := testing.AllocsPerRun(100, func() {
 			d := plan.Decide(route.RequestTag{Value: tag, Accepted: true})
 			ladder := d.LadderAvoiding(77, "az1")

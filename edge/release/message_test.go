@@ -1,0 +1,166 @@
+package release
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"log/slog"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/goleak"
+
+	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/lane"
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// rig is a manager without etcd, whose messages the test delivers or loses. The tests of package edge use
+// real etcd and gossip.
+type rig struct {
+	*Manager
+	spec    *rollout.Spec
+	metrics *prometheus.Registry
+	sent    [][]byte
+}
+
+func (*rig) Edges() []federation.Edge { return nil }
+func (*rig) ReachesEtcd() bool        { return false }
+func (*rig) Agrees() bool             { return true }
+
+func newRig(t testing.TB, id string) *rig {
+	t.Helper()
+	docs, err := config.ParseDocuments([]config.File{{Name: "a.yaml", Data: []byte(`
+- { apiVersion: grayfed/v1, kind: Service, metadata: { name: users }, spec: { baseline: { version: v1 } } }
+- { apiVersion: grayfed/v1, kind: Release, metadata: { name: r }, spec: { services: { users: { version: v2 } }, steps: [{ percent: 5, for: 1m }] } }
+`)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &rig{spec: docs.Specs[0], metrics: prometheus.NewRegistry()}
+	r.Manager = New(Options{
+		Bootstrap: &config.Bootstrap{ID: id, Zone: id, DataDir: t.TempDir()}, Federation: r, Catalog: federation.NewCatalog(federation.CatalogOptions{}), Lanes: lane.New(),
+		Route: func(federation.ReleaseStates, []*federation.Service, []*federation.Release) {},
+		Send:  func(_ string, message []byte) { r.sent = append(r.sent, message) },
+		TLS:   func(string) *tls.Config { return nil }, Publish: func(api.Event) {}, Now: time.Now, Log: slog.New(slog.DiscardHandler), Registerer: r.metrics,
+	})
+	r.markReady()
+	_ = r.Activate(docs, func() error { return nil })
+	return r
+}
+
+func (r *rig) running() rollout.State {
+	return rollout.State{}.Start(r.spec, r.cause("")).Advance(5, rollout.Baselines{}, r.cause(""))
+}
+
+// deliver passes on what the edge has sent. Without a recipient, it is lost.
+func (r *rig) deliver(to ...*rig) {
+	sent := r.sent
+	r.sent = nil
+	for _, other := range to {
+		for _, message := range sent {
+			other.Receive(r.self, message)
+		}
+	}
+}
+
+func (r *rig) phase() rollout.Phase { return r.States()["r"].Phase() }
+
+func TestLostAbortsAreRepaired(t *testing.T) {
+	a, b, c := newRig(t, "a"), newRig(t, "b"), newRig(t, "c")
+	for running, n := a.running(), 0; n < 3; n++ {
+		[]*rig{a, b, c}[n].merge(running)
+	}
+	c.sendStatus()
+	c.deliver(a)
+	if err := a.Command(t.Context(), a.spec, rollout.CommandAbort, api.ReleaseCommand{Reason: "line\none\x1b"}, "client"); err != nil {
+		t.Fatal(err)
+	}
+	a.deliver()
+	c.sendStatus()
+	c.deliver(a)
+	a.deliver(c)
+	c.deliver(b) // a does not reach b
+	if b.phase() != rollout.Aborted || c.phase() != rollout.Aborted || b.States()["r"].Latest().Reason != "line one" {
+		t.Errorf("b has %+v, c is %s", b.States(), c.phase())
+	}
+
+	a.opts.Registerer = prometheus.NewRegistry()
+	if restarted := New(a.opts); restarted.view.Load().digest != c.view.Load().digest {
+		t.Errorf("after a restart: %+v", restarted.States())
+	}
+	a.opts.Registerer = prometheus.NewRegistry()
+	if err := os.WriteFile(a.path(), []byte("{"), 0o600); err != nil || len(New(a.opts).States()) != 0 {
+		t.Errorf("with a broken file: %v", err)
+	}
+}
+
+// No edge has enough evidence alone.
+func TestEdgesJudgeTogether(t *testing.T) {
+	edges := []*rig{newRig(t, "a"), newRig(t, "b"), newRig(t, "c"), newRig(t, "d")}
+	running := edges[0].running()
+	for _, r := range edges {
+		r.merge(running)
+		for n := range 1000 {
+			r.runs["r"].meters["users"].Observe(rollout.Request{Canary: n%20 == 0, Failed: n%500 == 0}, time.Duration(n)*time.Second)
+		}
+		if r.analyse(); r.phase() != rollout.Running {
+			t.Fatal("two errors aborted the release")
+		}
+	}
+	judge := edges[0]
+	judge.Receive("impostor", edges[1].sent[0])
+	if len(judge.runs["r"].reports) != 1 {
+		t.Error("an edge has reported in the name of another")
+	}
+	for _, r := range slices.Backward(edges[1:]) {
+		r.deliver(judge, judge)
+	}
+	judge.runs["r"].flushed = time.Time{}
+	judge.analyse()
+	if got := judge.Status(judge.spec); got.Phase != rollout.Aborted || got.Analysis[0].Canary != (rollout.Counts{Requests: 200, Errors: 8}) {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestLeader(t *testing.T) {
+	up, lacks := status{ReachesEtcd: true}, status{ReachesEtcd: true, Lacks: []string{"r"}}
+	for want, statuses := range map[string]map[string]status{
+		"a": {"a": up, "b": up}, "b": {"a": {}, "b": up, "c": up}, "c": {"a": lacks, "c": {}, "d": {}}, "": {"a": lacks},
+	} {
+		if got := leaderOf("r", statuses); got != want {
+			t.Errorf("%+v: got %q, want %q", statuses, got, want)
+		}
+	}
+}
+
+func FuzzReceive(f *testing.F) {
+	source := newRig(f, "b")
+	running := source.running()
+	source.merge(running)
+	source.analyse()
+	source.sendStatus()
+	source.send("", message{States: []rollout.State{running.Advance(100, rollout.Baselines{}, source.cause(""))}})
+	source.send("", message{Release: "r", Measured: running.Run.Measured, Checks: &checkResults{2, []rollout.CheckResult{{Name: "a"}}}})
+	source.sendAbort(running.Aborted(source.spec, source.cause("")))
+	for _, seed := range source.sent {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		r := newRig(t, "a")
+		r.merge(running)
+		r.Receive("b", data)
+		r.analyse()
+		_, err := json.Marshal(r.Status(r.spec))
+		_, gatherErr := r.metrics.Gather()
+		if abortErr := r.Command(t.Context(), r.spec, rollout.CommandAbort, api.ReleaseCommand{}, "client"); err != nil || gatherErr != nil || abortErr != nil || r.phase() != rollout.Aborted {
+			t.Fatal(err, gatherErr, abortErr, r.phase())
+		}
+	})
+}
