@@ -135,11 +135,8 @@ type Decision struct {
 // Decide finds the lane of a request: that of the first release in the tag that covers the service
 // and takes the request. It does not allocate.
 func (p *Plan) Decide(tag RequestTag) Decision {
-	switch tag.Value {
-	case "":
+	if tag.Value == "" {
 		return Decision{Lane: p.baseline, Reason: ReasonUntagged}
-	case Baseline:
-		return Decision{Lane: p.baseline, Reason: ReasonNotInCohort}
 	}
 	var d Decision
 	for rest, more := tag.Value, true; more && !d.Canary; {
@@ -149,10 +146,12 @@ func (p *Plan) Decide(tag RequestTag) Decision {
 			d = p.decideFor(c, tag)
 		}
 	}
-	if d.Lane != nil {
+	switch first, _, _ := nextName(tag.Value); {
+	case d.Lane != nil:
 		return d
-	}
-	if first, _, _ := nextName(tag.Value); tag.Assigned || p.known(first) {
+	case first == Baseline:
+		return Decision{Lane: p.baseline, Reason: ReasonNotInCohort}
+	case tag.Assigned || p.known(first):
 		return Decision{Lane: p.baseline, Reason: ReasonNotInRelease}
 	}
 	return Decision{Lane: p.baseline, Reason: ReasonUnknownTag}
