@@ -2,7 +2,9 @@ package rollout
 
 import (
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"time"
 
@@ -48,48 +50,73 @@ type Window struct {
 }
 
 const (
-	windowSpacing = 2 * time.Second
-	// maxWindowAge is about an hour, in units of windowSpacing. Only the first window gets older.
-	maxWindowAge = 2048
-	maxWindows   = 32
+	windowSpacing = 4 * time.Second
+	// All windows stay for minWindowAge, and only the first stays beyond maxWindowAge, which is about an
+	// hour. The unit is windowSpacing.
+	minWindowAge, maxWindowAge = 10, 1024
+	maxWindows                 = 32
 )
 
-// isWindowKept thins windows out as they age: about two remain for each doubling of the age.
+// isWindowKept thins windows out as they age: about one remains for each doubling of the age.
 func isWindowKept(start, now uint64) bool {
-	return start == 0 || start <= now && now-start < min(4*(start&-start), maxWindowAge)
+	return start == 0 || now-start < min(max(minWindowAge, 2*(start&-start)), maxWindowAge)
 }
 
 // windowWeight returns a window's part of the odds. The parts of all windows that can ever exist add
-// up to 1, so beginning again does not raise the rate of false aborts.
+// up to 1, so beginning again does not raise the rate of false aborts. Most harm shows at once, so
+// early windows get more.
 func windowWeight(start uint64) float64 {
-	const first, half = 0.25, 60 // half of the rest goes to the first 60 windows
 	if start == 0 {
-		return first
+		return 0.15
 	}
-	return (1 - first) * half / (float64(start) + half - 1) / (float64(start) + half)
+	// Over all starts this adds up to 1, and half of that goes to the first ones.
+	spread := func(first float64) float64 { return first / (float64(start) + first - 1) / (float64(start) + first) }
+	return 0.5*spread(5) + 0.35*spread(300)
 }
 
-// MarshalJSON writes seven numbers, so that a report fits into one packet.
+// MarshalJSON writes varints in base64, so that a report fits into one packet. They are signed, so
+// a full set of bits is -1 and takes one byte.
 func (w Window) MarshalJSON() ([]byte, error) {
-	return json.Marshal([7]uint64{w.Start, w.Errors.Canary, w.Errors.All, w.Errors.Expected, w.Slow.Canary, w.Slow.All, w.Slow.Expected})
+	data := binary.AppendVarint(nil, int64(w.Start))
+	for _, e := range []Evidence{w.Errors, w.Slow} {
+		for _, n := range []int64{int64(e.Canary), int64(e.All), int64(e.Expected), int64(int32(e.users)), int64(int32(e.moments))} {
+			data = binary.AppendVarint(data, n)
+		}
+	}
+	return json.Marshal(data)
 }
 
-// UnmarshalJSON implements [json.Unmarshaler].
-func (w *Window) UnmarshalJSON(data []byte) error {
-	var n [7]uint64
-	err := json.Unmarshal(data, &n)
-	*w = Window{Start: n[0], Errors: Evidence{n[1], n[2], n[3]}, Slow: Evidence{n[4], n[5], n[6]}}
-	return err
+// UnmarshalJSON implements [json.Unmarshaler]. It ignores numbers that later versions may append.
+func (w *Window) UnmarshalJSON(text []byte) error {
+	var data []byte
+	if err := json.Unmarshal(text, &data); err != nil {
+		return err
+	}
+	var n [11]uint64
+	for i := range n {
+		value, size := binary.Varint(data)
+		if size <= 0 {
+			return fmt.Errorf("found %d numbers in a window, need %d", i, len(n))
+		}
+		n[i], data = uint64(value), data[size:]
+	}
+	evidence := func(n []uint64) Evidence { return Evidence{n[0], n[1], n[2], uint32(n[3]), uint32(n[4])} }
+	*w = Window{Start: n[0], Errors: evidence(n[1:]), Slow: evidence(n[6:])}
+	return nil
 }
 
 // Valid reports whether a report from another edge can be used.
 func (r *Report) Valid() bool {
-	const most = 1 << 50 // sums do not overflow
-	return federation.ValidName(r.Service) && federation.ValidName(r.Edge) && federation.ValidName(r.Zone) && len(r.Windows) <= maxWindows &&
-		max(r.Canary.Requests, r.Canary.Errors, r.Canary.Slow, r.Baseline.Requests, r.Baseline.Errors, r.Baseline.Slow) < most &&
-		!slices.ContainsFunc(r.Windows, func(w Window) bool {
-			return w.Errors.Canary > w.Errors.All || w.Slow.Canary > w.Slow.All || max(w.Errors.All, w.Errors.Expected, w.Slow.All, w.Slow.Expected) >= most
-		})
+	const most, latest = 1 << 50, 1 << 30 // sums and durations do not overflow
+	for i, w := range r.Windows {
+		if i > 0 && w.Start <= r.Windows[i-1].Start || w.Start >= latest || w.Errors.Canary > w.Errors.All || w.Slow.Canary > w.Slow.All ||
+			max(w.Errors.All, w.Errors.Expected, w.Slow.All, w.Slow.Expected) >= most {
+			return false
+		}
+	}
+	return federation.ValidName(r.Service) && federation.ValidName(r.Edge) && federation.ValidName(r.Zone) &&
+		len(r.Windows) <= maxWindows && r.Percent >= 0 && r.Percent <= 100 &&
+		max(r.Canary.Requests, r.Canary.Errors, r.Canary.Slow, r.Baseline.Requests, r.Baseline.Errors, r.Baseline.Slow) < most
 }
 
 // Reports has the newest report of each meter of one run.

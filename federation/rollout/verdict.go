@@ -15,7 +15,7 @@ type Verdict struct {
 	Baseline Counts `json:"baseline"`
 	// Odds say how strong the evidence of harm is. The release is aborted at [AbortOdds].
 	Odds float64 `json:"odds"`
-	// Finding describes the strongest evidence. It is empty while the odds are below 1.
+	// Finding describes the strongest evidence. It is empty unless the odds exceed 1.
 	Finding string `json:"finding,omitempty"`
 }
 
@@ -32,15 +32,14 @@ func Judge(spec *Spec, reports Reports, percent float64) (verdicts []Verdict) {
 				v.Canary, v.Baseline = v.Canary.add(r.Canary), v.Baseline.add(r.Baseline)
 			}
 		}
-		for _, signal := range []signal{
-			{"errors", spec.Analysis.TolerateErrors, func(w Window) Evidence { return w.Errors }},
-			{"answers slower than " + spec.Analysis.SlowOver.String(), spec.Analysis.TolerateSlow, func(w Window) Evidence { return w.Slow }},
-		} {
-			if odds, strongest := signal.test(list); odds > v.Odds {
-				if v.Odds = min(odds, 1e9); odds >= 1 {
-					v.Finding = strongest.describe(service, signal.name)
-				}
-			}
+		// Each signal, service, zone and window is one more chance of a false abort, so they share the odds.
+		errors, finding := signal{"errors", 0.9, spec.Analysis.TolerateErrors, func(w *Window) Evidence { return w.Errors }}.test(list)
+		slow, slowest := signal{"answers slower than " + spec.Analysis.SlowOver.String(), 0.1, spec.Analysis.TolerateSlow, func(w *Window) Evidence { return w.Slow }}.test(list)
+		if slow > errors {
+			finding = slowest
+		}
+		if v.Odds = min((errors+slow)/float64(len(spec.Services)), 1e9); v.Odds > 1 {
+			v.Finding = finding.describe(service)
 		}
 		verdicts = append(verdicts, v)
 	}
@@ -49,56 +48,77 @@ func Judge(spec *Spec, reports Reports, percent float64) (verdicts []Verdict) {
 
 // signal is one kind of bad request.
 type signal struct {
-	name     string
-	tolerate float64
-	of       func(Window) Evidence
+	name             string
+	weight, tolerate float64
+	of               func(*Window) Evidence
 }
 
 // finding is the evidence of one window, in one zone or in all.
 type finding struct {
 	Evidence
-	zone   string
-	length time.Duration
-	odds   float64 // weighted
+	signal, zone string
+	length       time.Duration
+	odds         float64 // weighted
 }
 
-func (f finding) describe(service, signal string) string {
+func (f finding) describe(service string) string {
 	where := ""
 	if f.zone != "" {
 		where = " at the edges of " + f.zone
 	}
-	return fmt.Sprintf("%s: the canaries had %d of %d %s in the last %s%s, with %.3g%% of the requests", service, f.Canary, f.All, signal, f.length, where, 100*f.share())
+	return fmt.Sprintf("%s: the canaries had %d of %d %s in the last %s%s, with %.3g%% of the requests", service, f.Canary, f.All, f.signal, f.length, where, 100*f.share())
 }
 
 // zonesWeight is the part of the odds that goes to single zones. Harm in one of many zones would
 // disappear in the sum.
-const zonesWeight = 0.2
+const zonesWeight = 0.1
 
-// test returns the weighted mean of the odds of all windows, in all zones and in each.
+// test returns the weighted sum of the odds of all windows, in all zones and in each. The reports are
+// sorted by zone. The order of the sum is fixed, because it changes the last digits of a float.
 func (s signal) test(reports []Report) (odds float64, strongest finding) {
-	byZone := map[string][]Report{"": reports}
-	for _, r := range reports {
-		byZone[r.Zone] = append(byZone[r.Zone], r)
+	var zones [][]Report
+	for first, i := 0, 1; i <= len(reports); i++ {
+		if i == len(reports) || reports[i].Zone != reports[first].Zone {
+			zones, first = append(zones, reports[first:i]), i
+		}
 	}
-	for _, zone := range slices.Sorted(maps.Keys(byZone)) { // sums of floats depend on their order
-		weight := 1 - zonesWeight
-		if zone != "" {
-			weight = zonesWeight / float64(len(byZone)-1)
-		}
-		sums := make(map[uint64]Evidence)
-		for _, r := range byZone[zone] {
-			for _, w := range r.Windows {
-				sums[w.Start] = sums[w.Start].add(s.of(w))
+	sums := make([]windowSum, 0, maxWindows)
+	add := func(zone string, weight float64, reports []Report) {
+		sums = s.sum(sums[:0], reports)
+		for _, w := range sums {
+			part := s.weight * weight * windowWeight(w.start) * w.Odds(s.tolerate)
+			if odds += part; part > strongest.odds {
+				strongest = finding{w.Evidence, s.name, zone, time.Duration(sums[len(sums)-1].start-w.start+1) * windowSpacing, part}
 			}
 		}
-		starts := slices.Sorted(maps.Keys(sums))
-		for _, start := range starts {
-			f := finding{Evidence: sums[start], zone: zone, length: time.Duration(starts[len(starts)-1]-start+1) * windowSpacing}
-			f.odds = weight * windowWeight(start) * f.Odds(s.tolerate)
-			if odds += f.odds; f.odds > strongest.odds {
-				strongest = f
-			}
-		}
+	}
+	add("", 1-zonesWeight, reports)
+	for _, list := range zones {
+		add(list[0].Zone, zonesWeight/float64(len(zones)), list)
 	}
 	return odds, strongest
+}
+
+// windowSum is the evidence of several edges since the same start.
+type windowSum struct {
+	Evidence
+	start uint64
+}
+
+// sum adds the windows of the reports to sums, which stay sorted by start.
+func (s signal) sum(sums []windowSum, reports []Report) []windowSum {
+	for _, r := range reports {
+		i := 0
+		for n := range r.Windows {
+			w := &r.Windows[n]
+			for i < len(sums) && sums[i].start < w.Start {
+				i++
+			}
+			if i == len(sums) || sums[i].start != w.Start {
+				sums = slices.Insert(sums, i, windowSum{start: w.Start})
+			}
+			sums[i].Evidence = sums[i].add(s.of(w))
+		}
+	}
+	return sums
 }
