@@ -20,8 +20,8 @@ func (e *Edge) loadWorkspaces(context.Context) (err error) {
 		ReleaseStates: e.releases.States,
 		LastGoodFiles: e.config.LastGoodFiles,
 		KnowsEdges:    func() bool { return e.registry.Status().Synced },
-		Traffic:       e.requestMetrics.Traffic, Analysis: workspace.ShareComparison{},
-		Publish: e.publish, OnChange: func() { wait.Wake(e.announceNow) },
+		Traffic:       e.requestMetrics.Traffic,
+		Publish:       e.publish, OnChange: func() { wait.Wake(e.announceNow) },
 		Now: e.now, Log: e.log, Changes: e.logs.Unlimited, Registerer: e.metrics,
 	})
 	return err

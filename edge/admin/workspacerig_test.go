@@ -97,7 +97,7 @@ func newWorkspaceRig(t *testing.T) *workspaceRig {
 		LastGoodFiles: func() (*config.LastGood, error) { return nil, os.ErrNotExist },
 		KnowsEdges:    func() bool { return true },
 		Bootstrap:     b, Store: bundle.NewStore(client, "/test"), Target: r, Edges: r.edges,
-		Traffic: func() map[string]federation.Traffic { return nil }, Analysis: workspace.ShareComparison{},
+		Traffic: func() map[string]federation.Traffic { return nil },
 		Publish: events.Publish, OnChange: func() {}, Now: time.Now, Log: log, Changes: log, Registerer: prometheus.NewRegistry(),
 	})
 	must(err)

@@ -6,32 +6,18 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 	"github.com/grayfed/grayfed/registry/bundle"
 )
 
-// Analysis judges a trial.
-type Analysis interface {
-	// Judge compares the traffic of the zone that runs a change with that of the other zones. It
-	// is called about once a second with growing counts, and must be a pure function of them.
-	// summary is one line for people.
-	Judge(zone, others bundle.Window) (harmful bool, summary string)
-}
-
-// ShareComparison is an [Analysis] of the shares of 5xx, 4xx and slow responses. It expects the
-// zone to stay as it was before, except for what has got worse in the other zones too.
-type ShareComparison struct{}
-
-var _ Analysis = ShareComparison{}
-
 const (
-	// A share is harmful if it exceeds tolerance times the expected one plus its margin, by
-	// sigmas standard errors. With 4, chance does that once in 30,000 looks.
+	// A share is harmful if the analysis of releases finds it above tolerance times the expected one
+	// plus its margin.
 	tolerance = 1.25
-	sigmas    = 4
-	minBad    = 5 // requests; with fewer, the normal approximation does not hold
+	minBad    = 5 // requests; fewer can be the retries of one client
 	// With fewer requests before the trial, the other zones are the reference if they have more.
-	// A small reference has a standard error that hides any harm.
-	minReference = 100
+	// A small reference is so uncertain that it hides most harm, and a tiny one hides all.
+	minReference, tinyReference = 100, 20
 	// minSlow keeps a change of a millisecond from counting as slow.
 	minSlow = 25 * time.Millisecond
 )
@@ -48,8 +34,17 @@ func (s share) String() string {
 	return fmt.Sprintf("%.1f%%", 100*s.value())
 }
 
-// Judge implements [Analysis].
-func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary string) {
+// exceeds reports whether the share is above a limit that was derived from so many other requests.
+func (s share) exceeds(limit float64, requests uint64) bool {
+	bad := uint64(math.Round(limit / tolerance * float64(requests))) // at which limit is just tolerated
+	evidence := rollout.NewEvidence(s.bad, bad, float64(s.total)/float64(s.total+requests))
+	return s.bad >= minBad && evidence.Odds(tolerance) >= rollout.AbortOdds
+}
+
+// compareTraffic compares the shares of 5xx, 4xx and slow responses in the zone that runs a change
+// with those before it. It expects the zone to stay as it was, except for what has got worse in the
+// other zones too. summary is one line for people.
+func compareTraffic(zone, others bundle.Window) (harmful bool, summary string) {
 	usual := zone.Before
 	if usual.Requests < min(minReference, others.During.Requests) {
 		usual = others.During
@@ -58,7 +53,7 @@ func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary 
 	summary = fmt.Sprintf("%d requests", zone.During.Requests)
 	for _, signal := range []struct {
 		name          string
-		margin, alone float64 // alone is the limit if there is no reference at all
+		margin, alone float64 // alone is the limit if the reference is tiny
 		of            func(federation.Traffic) share
 	}{
 		{"5xx", 0.005, 0.1, func(t federation.Traffic) share { return share{t.ServerErrors, t.Requests} }},
@@ -73,12 +68,11 @@ func (ShareComparison) Judge(zone, others bundle.Window) (harmful bool, summary 
 		if before.total < min(minReference, elsewhere.total) {
 			reference, expected = elsewhere, elsewhere.value()
 		}
-		limit := signal.alone
-		if reference.total > 0 {
-			pooled := share{during.bad + reference.bad, during.total + reference.total}.value()
-			limit = tolerance*expected + signal.margin + sigmas*math.Sqrt(pooled*(1-pooled)*(1/float64(during.total)+1/float64(reference.total)))
+		limit := tolerance*expected + signal.margin
+		if reference.total < tinyReference {
+			limit, reference.total = max(limit, signal.alone), 1_000_000 // a fixed limit is certain
 		}
-		if during.bad >= minBad && during.value() > limit {
+		if during.exceeds(limit, reference.total) {
 			return true, fmt.Sprintf("%s of %d requests were %s (before: %s, other zones: %s)", during, during.total, signal.name, before, elsewhere)
 		}
 		summary += fmt.Sprintf(", %s %s (before: %s, other zones: %s)", signal.name, during, before, elsewhere)

@@ -21,7 +21,7 @@ func taking(requests uint64, duration time.Duration) federation.Traffic {
 	return t
 }
 
-func TestShareComparison(t *testing.T) {
+func TestCompareTraffic(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	failing := func(requests, failed uint64) federation.Traffic {
@@ -50,6 +50,8 @@ func TestShareComparison(t *testing.T) {
 		"the zone gets better":           {window(bad, good), steady, ""},
 		"no traffic":                     {bundle.Window{}, bundle.Window{}, ""},
 		"no reference, failing":          {window(none, bad), bundle.Window{}, "were 5xx"},
+		"tiny reference, failing":        {window(failing(5, 0), bad), bundle.Window{}, "were 5xx"},
+		"tiny reference, as bad":         {window(failing(5, 1), bad), bundle.Window{}, ""},
 		"no reference, working":          {window(none, failing(1000, 10)), bundle.Window{}, ""},
 		"requests lose their route":      {window(good, federation.Traffic{Unrouted: 50}), steady, "were 4xx"},
 		"5xx among many without a route": {window(federation.Traffic{Requests: 100, Unrouted: 1e5}, federation.Traffic{Requests: 100, ServerErrors: 50, Unrouted: 1e5}), steady, "were 5xx"},
@@ -57,14 +59,14 @@ func TestShareComparison(t *testing.T) {
 		"little traffic before":          {window(failing(10, 0), failing(1000, 500)), steady, "were 5xx"},
 		"little before, all zones alike": {window(failing(10, 0), bad), window(bad, bad), ""},
 	} {
-		if harmful, summary := (ShareComparison{}).Judge(test.zone, test.others); harmful != (test.harm != "") || !strings.Contains(summary, test.harm) {
+		if harmful, summary := compareTraffic(test.zone, test.others); harmful != (test.harm != "") || !strings.Contains(summary, test.harm) {
 			t.Errorf("%s: harmful is %v (%s), want %q", name, harmful, summary, test.harm)
 		}
 	}
 }
 
 // Each trial lasts two minutes and is judged every second. Rates and error shares vary widely.
-func TestShareComparisonInSimulatedTrials(t *testing.T) {
+func TestCompareTrafficInSimulatedTrials(t *testing.T) {
 	t.Parallel()
 	const seed, trials = 14, 400
 	random := rand.New(rand.NewPCG(seed, seed))
@@ -85,7 +87,7 @@ func TestShareComparisonInSimulatedTrials(t *testing.T) {
 		zone, others := bundle.Window{Before: draw(60*rate, share)}, bundle.Window{Before: draw(120*rate, share)}
 		for range 120 {
 			zone.During, others.During = zone.During.Add(draw(rate, share+harm)), others.During.Add(draw(2*rate, share))
-			if harmful, _ := (ShareComparison{}).Judge(zone, others); harmful {
+			if harmful, _ := compareTraffic(zone, others); harmful {
 				return true
 			}
 		}

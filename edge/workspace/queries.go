@@ -34,7 +34,7 @@ func (m *Manager) progress(snap *snapshot, workspace string) api.Progress {
 	p := api.Progress{Generation: w.Pointer.Generation, Edges: edgeProgress(w, edges)}
 	switch p.State {
 	case federation.GenerationTrial:
-		_, p.Comparison, _ = judge(w, edges, m.opts.Analysis)
+		_, p.Comparison, _ = judge(w, edges)
 	case federation.GenerationReverted:
 		p.Done = api.EdgesThatAre(api.EdgeWaiting, "", p.Edges) == nil || time.Since(snap.since[workspace]) > revertGrace
 	default:

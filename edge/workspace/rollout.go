@@ -47,7 +47,7 @@ func edgeProgress(w *bundle.Workspace, edges []Edge) []api.EdgeProgress {
 
 // decide returns the next state of a generation in progress, or nil if it stays. reachable is how
 // long it has had its state while etcd has answered without a break.
-func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis Analysis) *federation.Generation {
+func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration) *federation.Generation {
 	g, progress := w.Pointer.Generation, edgeProgress(w, edges)
 	become := func(state federation.GenerationState, format string, args ...any) *federation.Generation {
 		g.State, g.Reason = state, shorten(fmt.Sprintf(format, args...))
@@ -74,7 +74,7 @@ func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis
 		g.State, g.Silent = federation.GenerationApplied, silent
 		return &g
 	}
-	harmful, summary, measured := judge(w, edges, analysis)
+	harmful, summary, measured := judge(w, edges)
 	switch runs := len(api.EdgesThatAre(api.EdgeCurrent, zone, progress)) > 0; {
 	case harmful:
 		return become(federation.GenerationReverted, "zone %s got worse: %s", zone, summary)
@@ -90,10 +90,10 @@ func decide(w *bundle.Workspace, edges []Edge, reachable time.Duration, analysis
 	return become(federation.GenerationPending, "zone %s ran it for %s: %s", zone, time.Duration(g.For), summary)
 }
 
-// judge adds up the reports of a trial. It has the analysis look at the affected routes, where a
-// small harm shows, and at all routes of the workspace. zone is the sum of the trial's zone, and is
+// judge adds up the reports of a trial. It compares the affected routes, where a
+// small harm shows, and all routes of the workspace. zone is the sum of the trial's zone, and is
 // complete if one of its reports is.
-func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, summary string, zone bundle.Measurement) {
+func judge(w *bundle.Workspace, edges []Edge) (harmful bool, summary string, zone bundle.Measurement) {
 	var others bundle.Measurement
 	add := func(sum *bundle.Window, more bundle.Window) {
 		sum.Before, sum.During = sum.Before.Add(more.Before), sum.During.Add(more.During)
@@ -109,10 +109,10 @@ func judge(w *bundle.Workspace, edges []Edge, analysis Analysis) (harmful bool, 
 			sum.Complete = sum.Complete || r.Trial.Complete
 		}
 	}
-	if harmful, summary = analysis.Judge(zone.Routes, others.Routes); harmful {
+	if harmful, summary = compareTraffic(zone.Routes, others.Routes); harmful {
 		summary = "on the changed routes, " + summary
 	} else {
-		harmful, summary = analysis.Judge(zone.Workspace, others.Workspace)
+		harmful, summary = compareTraffic(zone.Workspace, others.Workspace)
 	}
 	return harmful, summary, zone
 }
@@ -132,7 +132,7 @@ func (m *Manager) drive(ctx context.Context) {
 			if !p.InProgress() || m.state.Load().workspace(name).held || !m.opts.KnowsEdges() {
 				continue
 			}
-			next := decide(w, m.opts.Edges(), min(time.Since(snap.since[name]), time.Since(snap.recovered)), m.opts.Analysis)
+			next := decide(w, m.opts.Edges(), min(time.Since(snap.since[name]), time.Since(snap.recovered)))
 			if next == nil {
 				continue
 			}

@@ -106,7 +106,7 @@ func TestDecide(t *testing.T) {
 		w.Pointer.KeepOnTimeout = test.keep
 		edges := []Edge{{"e1", "az1", true, test.down == "e1"}, {"e2", "az2", true, test.down == "e2"}}
 		var got federation.Generation
-		if next := decide(w, edges, time.Duration(test.seconds)*time.Second, ShareComparison{}); next != nil {
+		if next := decide(w, edges, time.Duration(test.seconds)*time.Second); next != nil {
 			got = *next
 		}
 		if got.State != test.want || !strings.Contains(got.Reason+strings.Join(got.Silent, " "), test.reason) {

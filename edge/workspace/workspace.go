@@ -51,9 +51,8 @@ type Options struct {
 	// KnowsEdges reports whether Edges is complete. Until then, this edge ends no change.
 	KnowsEdges func() bool
 	// Traffic returns the requests of this edge so far, by route.
-	Traffic  func() map[string]federation.Traffic
-	Analysis Analysis
-	Publish  func(api.Event)
+	Traffic func() map[string]federation.Traffic
+	Publish func(api.Event)
 	// OnChange is called after the edge has followed a change. It must not block.
 	OnChange func()
 	Now      func() time.Time // the wall clock

@@ -44,7 +44,7 @@ func startManager(t *testing.T, tune func(*Options)) *Manager {
 	must(t, os.WriteFile(b.Secrets.KeyFile, []byte(strings.Repeat("A", 43)+"="), 0o600))
 	log := slog.New(slog.DiscardHandler)
 	opts := Options{
-		Bootstrap: b, Store: bundle.NewStore(client, "/grayfed"), Target: anyDocuments{}, Analysis: ShareComparison{},
+		Bootstrap: b, Store: bundle.NewStore(client, "/grayfed"), Target: anyDocuments{},
 		Edges:         func() []Edge { return []Edge{{ID: "e2", Zone: "az2", Follows: true}} },
 		Instances:     federation.NewCatalog(federation.CatalogOptions{}).Snapshot,
 		LastGoodFiles: func() (*config.LastGood, error) { return nil, os.ErrNotExist },
