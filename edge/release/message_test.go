@@ -105,10 +105,10 @@ func TestLostAbortsAreRepaired(t *testing.T) {
 func TestEdgesJudgeTogether(t *testing.T) {
 	edges := []*rig{newRig(t, "a"), newRig(t, "b"), newRig(t, "c"), newRig(t, "d")}
 	running := edges[0].running()
-	for _, r := range edges {
+	for i, r := range edges {
 		r.merge(running)
 		for n := range 1000 {
-			r.runs["r"].meters["users"].Observe(rollout.Request{Canary: n%20 == 0, Failed: n%500 == 0}, time.Duration(n)*time.Second)
+			r.runs["r"].meters["users"].Observe(rollout.Request{Canary: n%20 == 0, Failed: n%500 == 0, User: uint64(1 + n + 1000*i)}, time.Duration(n)*time.Second)
 		}
 		if r.analyse(); r.phase() != rollout.Running {
 			t.Fatal("two errors aborted the release")

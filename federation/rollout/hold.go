@@ -56,6 +56,9 @@ func (s State) Hold(spec *Spec, f Facts) Hold {
 		if v.Odds >= suspectOdds {
 			return Hold{Reason: fmt.Sprintf("looks harmful, waiting for more evidence (%.0f to 1, abort at %d to 1); %s", v.Odds, AbortOdds, v.Finding)}
 		}
+		if doubt := v.Doubt(spec.Analysis); doubt != "" {
+			return Hold{Reason: "looks harmful, but single users may be the cause; " + doubt}
+		}
 	}
 	length, elapsed := time.Duration(spec.Steps[spec.StepAt(s.Latest().Percent)-1].For), max(0, f.Now.Sub(s.Run.StepBegan))
 	if length == 0 {

@@ -20,7 +20,9 @@ type Meter struct {
 	sides        [2]sideCounters // baseline, canary
 	errors, slow burstFilter
 
-	report Report // belongs to Flush
+	// These belong to Flush.
+	report   Report
+	failedAt time.Duration // the last second that Report.Failing has counted
 }
 
 type sideCounters struct{ requests, errors, slow atomic.Uint64 }
@@ -54,10 +56,13 @@ func (m *Meter) Flush(percent float64, age time.Duration) Report {
 	r := &m.report
 	baseline, canary := m.sides[0].take(), m.sides[1].take()
 	if r.Percent != percent {
-		r.Percent, r.Canary, r.Baseline = percent, Counts{}, Counts{}
+		r.Percent, r.Canary, r.Baseline, r.Failing = percent, Counts{}, Counts{}, 0
 		m.errors.recent, m.slow.recent = [2]float64{}, [2]float64{}
 	}
 	r.Canary, r.Baseline = r.Canary.add(canary), r.Baseline.add(baseline)
+	if second := age.Truncate(time.Second); canary.Errors > 0 && second != m.failedAt {
+		r.Failing, m.failedAt = r.Failing+1, second
+	}
 
 	requests := [2]uint64{baseline.Requests, canary.Requests}
 	errors, slow := m.errors.take(requests, percent), m.slow.take(requests, percent)

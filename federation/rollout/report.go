@@ -18,10 +18,12 @@ type Report struct {
 	Zone     string `json:"zone"`
 	Sequence uint64 `json:"sequence"`
 	// Canary and Baseline count the step with this percentage.
-	Percent  float64  `json:"percent"`
-	Canary   Counts   `json:"canary"`
-	Baseline Counts   `json:"baseline"`
-	Windows  []Window `json:"windows"` // sorted by start
+	Percent  float64 `json:"percent"`
+	Canary   Counts  `json:"canary"`
+	Baseline Counts  `json:"baseline"`
+	// Failing counts the seconds of that step in which a canary had an error.
+	Failing uint64   `json:"failing,omitempty"`
+	Windows []Window `json:"windows"` // sorted by start
 }
 
 // Reporter identifies a [Meter]. An edge that restarts has a new one, and its earlier counts stay.

@@ -160,17 +160,26 @@ func (s State) Closed(spec *Spec, ready bool) federation.Closure {
 func (s State) Merge(other State) (merged State, changed bool) {
 	merged = State{Release: cmp.Or(s.Release, other.Release), Generation: max(s.Generation, other.Generation), Run: s.Run, Abort: s.Abort}
 	a, b := s.Run.last(), other.Run.last()
-	if order := cmp.Or(cmp.Compare(a.Generation, b.Generation), a.Time.Compare(b.Time)); order < 0 || order == 0 && compareJSON(s.Run, other.Run) < 0 {
+	if cmp.Or(cmp.Compare(a.Generation, b.Generation), a.Time.Compare(b.Time)) < 0 || a.Generation == b.Generation && a.Time.Equal(b.Time) && breakTie(a, b, s.Run, other.Run) < 0 {
 		merged.Run, changed = other.Run, true
 	}
 	// Of two aborts of the same run, the first one has the reason that matters.
-	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), compareJSON(a, b)) < 0) {
+	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), breakTie(a.Change, b.Change, a, b)) < 0) {
 		merged.Abort, changed = b, true
 	}
 	return merged, changed || merged.Generation != s.Generation
 }
 
-// compareJSON breaks ties, so that all edges choose the same value.
+// breakTie orders the results of two changes. Mostly they are the same change, whose edge and time in
+// nanoseconds identify it. Comparing the results would then make each merge slow.
+func breakTie(a, b Change, resultA, resultB any) int {
+	if a.Edge != "" && a.Edge == b.Edge && a.Time.Equal(b.Time) && a.Generation == b.Generation {
+		return 0
+	}
+	return compareJSON(resultA, resultB)
+}
+
+// compareJSON orders any two values, so that all edges choose the same one.
 func compareJSON(a, b any) int {
 	x, _ := json.Marshal(a) // valid states always encode
 	y, _ := json.Marshal(b)

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -27,9 +28,10 @@ func (v Verdict) Harmful() bool { return v.Odds >= AbortOdds }
 func Judge(spec *Spec, reports Reports, percent float64) (verdicts []Verdict) {
 	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
 		v, list := Verdict{Service: service}, reports.of(service)
+		var failing uint64
 		for _, r := range list {
 			if r.Percent == percent {
-				v.Canary, v.Baseline = v.Canary.add(r.Canary), v.Baseline.add(r.Baseline)
+				v.Canary, v.Baseline, failing = v.Canary.add(r.Canary), v.Baseline.add(r.Baseline), max(failing, r.Failing)
 			}
 		}
 		// Each signal, service, zone and window is one more chance of a false abort, so they share the odds.
@@ -41,9 +43,39 @@ func Judge(spec *Spec, reports Reports, percent float64) (verdicts []Verdict) {
 		if v.Odds = min((errors+slow)/float64(len(spec.Services)), 1e9); v.Odds > 1 {
 			v.Finding = finding.describe(service)
 		}
+		if excess := v.excessErrors(spec.Analysis, plainMargin); excess != "" && failing >= plainSeconds && !v.Harmful() {
+			v.Odds, v.Finding = AbortOdds, excess
+		}
 		verdicts = append(verdicts, v)
 	}
 	return verdicts
+}
+
+// The test counts few users little, because they may have trouble of their own. But they may also be
+// the whole cohort, as when all clients share an address. So the step's plain rates count too. If the
+// canaries' exceed what is tolerated by a margin, the step does not end. With plainMargin, and errors in
+// plainSeconds different seconds, the release is aborted.
+const (
+	errorsMargin, slowMargin, plainMargin = 0.01, 0.05, 0.1
+	plainSeconds                          = 30
+	minExcess                             = 10 // bad requests
+)
+
+func (v Verdict) excessErrors(a Analysis, margin float64) string {
+	return v.excess("failed", v.Canary.Errors, v.Baseline.Errors, a.TolerateErrors, margin)
+}
+
+// Doubt describes plain rates that are worse than tolerated, or returns "".
+func (v Verdict) Doubt(a Analysis) string {
+	return cmp.Or(v.excessErrors(a, errorsMargin), v.excess("were slow", v.Canary.Slow, v.Baseline.Slow, a.TolerateSlow, slowMargin))
+}
+
+func (v Verdict) excess(what string, canary, baseline uint64, tolerate, margin float64) string {
+	usual := (float64(baseline) + 1) / (float64(v.Baseline.Requests) + 2) // one half without requests
+	if canary < minExcess || float64(canary) <= (tolerate*usual+margin)*float64(v.Canary.Requests) {
+		return ""
+	}
+	return fmt.Sprintf("%s: %d of %d requests to the canaries %s in this step, and %d of %d to the baseline", v.Service, canary, v.Canary.Requests, what, baseline, v.Baseline.Requests)
 }
 
 // signal is one kind of bad request.

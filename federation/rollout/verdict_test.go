@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestJudge(t *testing.T) {
@@ -62,5 +63,29 @@ func TestServicesAndZonesShareTheOdds(t *testing.T) {
 	verdicts := Judge(spec, reports, 5)
 	if part := (verdicts[0].Odds + verdicts[1].Odds) / windowWeight(0); part > 1+1e-9 || part < 0.99 {
 		t.Errorf("the parts add up to %g", part)
+	}
+}
+
+// All clients share one address, which is in the cohort. Requests with the tag baseline come too.
+func TestOneUserCanBeTheWholeCohort(t *testing.T) {
+	spec := releaseOf("r", "v2")
+	for _, c := range []struct {
+		failEvery, seconds int
+		aborts, holds      bool
+	}{{2, 40, true, true}, {2, 20, false, true}, {20, 100, false, true}, {500, 100, false, false}} {
+		var meter Meter
+		var report Report
+		for n := range 20 * c.seconds {
+			now := time.Duration(n) * 50 * time.Millisecond
+			meter.Observe(Request{Canary: true, User: 1, Failed: n%c.failEvery == 0}, now)
+			meter.Observe(Request{}, now)
+			report = meter.Flush(1, now)
+		}
+		report.Service = "users"
+		verdicts := Judge(spec, Reports{report.Reporter: report}, 1)
+		hold := runningAt(spec, 1).Hold(spec, Facts{Now: noon.Add(time.Hour), Verdicts: verdicts})
+		if verdicts[0].Harmful() != c.aborts || (hold.Reason != "") != c.holds {
+			t.Errorf("%+v: %+v, hold %q", c, verdicts[0], hold.Reason)
+		}
 	}
 }
