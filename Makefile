@@ -180,6 +180,22 @@ configbench: build ## Measure grayfed apply: latency, 10,000 routes, killed proc
 	else echo "$$log" | tail -n 50; failed="$$failed repairs"; fi; \
 	if [ -n "$$failed" ]; then echo "failed:$$failed"; exit 1; fi
 
+# SIMULATION_FLAGS= runs the short simulation.
+SIMULATION_FLAGS ?= -full
+
+.PHONY: releasebench
+releasebench: build ## Measure releases: aborts, a harmful canary, 1,000,000 users, false alarms, cost
+	go build -trimpath -o bin/peerbench ./cmd/peerbench
+	@failed=; for mode in abort abort-no-etcd release-harm release-users release-cost; do \
+		echo "== $$mode"; bin/peerbench -mode $$mode $(PEERBENCH_FLAGS) || failed="$$failed $$mode"; \
+	done; \
+	echo "== simulation"; \
+	go test ./federation/rollout/... -run TestSimulation -v -count 1 $(SIMULATION_FLAGS) || failed="$$failed simulation"; \
+	echo "== cohort (goal: 200 ns/op, 0 allocs/op)"; \
+	go test ./edge/lane -run '^$$' -bench Cohort -benchmem | awk '{ print } /^FAIL/ { bad = 1 } \
+		/ns\/op/ { seen = 1; if ($$3 > 200 || $$(NF-1) > 0) bad = 1 } END { exit bad || !seen }' || failed="$$failed cohort"; \
+	if [ -n "$$failed" ]; then echo "failed:$$failed"; exit 1; fi
+
 .PHONY: clean
 clean: ## Remove binaries and reports
 	rm -rf bin reports

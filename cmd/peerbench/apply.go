@@ -59,9 +59,12 @@ func (b *bench) measureApplies(ctx context.Context, r *report, routes int, goal 
 		}
 		r.figure(fmt.Sprintf("first import of %d routes, without load", len(s.paths)), ms(first.served), "ms")
 
-		loading, stop := context.WithCancel(ctx)
-		result := make(chan traffic)
-		go func() { result <- s.sendLoad(loading) }()
+		stop := s.startLoad(ctx, func(ctx context.Context, c *client, _ int) error {
+			if rand.N(4) == 0 {
+				return c.expectBody(ctx, probePath, "")
+			}
+			return c.expectBody(ctx, s.paths[rand.N(len(s.paths))], "")
+		})
 		t := r.table(spreadColumns...)
 		for _, form := range forms {
 			b.logf("%d changes among %d routes, %s", b.Changes, len(s.paths), form.name)
@@ -71,9 +74,7 @@ func (b *bench) measureApplies(ctx context.Context, r *report, routes int, goal 
 			}
 			r.addApplies(t, form.name, series, goal)
 		}
-		stop()
-		load := <-result
-		r.addTraffic(load)
+		r.addTraffic(stop())
 		r.note("load: %d GET requests/s in all over %d connections to each edge, a quarter to the changing route, the rest to random ones", b.Rate, loadConnections)
 		r.note("%d services with one instance each; 4 of 10 routes have filters; one etcd member with fsync", len(s.paths)/routesPerService)
 		r.note("each change sets a response header of one route, and every second one also its methods")
@@ -179,8 +180,22 @@ type traffic struct {
 	failures  map[string]int64
 }
 
+// sender sends one request of a load to the edge with the given index.
+type sender func(ctx context.Context, c *client, edge int) error
+
+// startLoad runs sendLoad until stop is called. stop may be called more than once.
+func (s *site) startLoad(ctx context.Context, send sender) (stop func() traffic) {
+	ctx, cancel := context.WithCancel(ctx)
+	result := make(chan traffic)
+	go func() { result <- s.sendLoad(ctx, send) }()
+	return sync.OnceValue(func() traffic {
+		cancel()
+		return <-result
+	})
+}
+
 // sendLoad sends requests to all edges at a fixed rate, until ctx ends.
-func (s *site) sendLoad(ctx context.Context) traffic {
+func (s *site) sendLoad(ctx context.Context, send sender) traffic {
 	var mu sync.Mutex
 	var running sync.WaitGroup
 	t := traffic{failures: make(map[string]int64)}
@@ -192,11 +207,7 @@ func (s *site) sendLoad(ctx context.Context) traffic {
 				c := newClient(e.Address)
 				defer c.close()
 				for due := range queues[n] {
-					path := probePath
-					if rand.N(4) > 0 {
-						path = s.paths[rand.N(len(s.paths))]
-					}
-					err := c.expectBody(context.WithoutCancel(ctx), path, "")
+					err := send(context.WithoutCancel(ctx), c, n)
 					mu.Lock()
 					if t.latencies = append(t.latencies, time.Since(due)); err != nil {
 						t.failures[e.Zone+": "+err.Error()]++
@@ -214,14 +225,22 @@ func (s *site) sendLoad(ctx context.Context) traffic {
 	return t
 }
 
-func (r *report) addTraffic(t traffic) {
-	failed := 0
-	for _, count := range t.failures {
-		failed += int(count)
+func (r *report) addTraffic(loads ...traffic) {
+	t, failed := traffic{failures: make(map[string]int64)}, 0
+	for _, load := range loads {
+		t.latencies = append(t.latencies, load.latencies...)
+		for reason, count := range load.failures {
+			t.failures[reason] += count
+			failed += int(count)
+		}
 	}
 	r.requireNone(fmt.Sprintf("failed requests of %d", len(t.latencies)), failed)
 	r.figure("latency of these requests, p99", ms(percentile(t.latencies, 99)), "ms")
-	reasons := describeCounts("%d times %s", t.failures)
+	r.noteFailures(t.failures)
+}
+
+func (r *report) noteFailures(failures map[string]int64) {
+	reasons := describeCounts("%d times %s", failures)
 	for _, reason := range reasons[:min(len(reasons), 10)] {
 		r.note("%s", reason)
 	}

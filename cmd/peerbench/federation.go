@@ -53,7 +53,7 @@ func (b *bench) startFederation(ctx context.Context, g *group, zones []location,
 	if err != nil {
 		return nil, nil, err
 	}
-	documents := map[string]any{"Service": benchService, "Stable": stableRelease, "Tag": canaryRelease, "Routes": s.routes}
+	documents := map[string]any{"Service": benchService, "Stable": stableRelease, "Tag": canaryRelease, "Routes": s.routes, "Users": s.users, "Percent": costPercent}
 	if err := g.render("documents.yaml", "grayfed-documents.yaml", documents); err != nil {
 		return nil, nil, err
 	}

@@ -20,6 +20,7 @@ const wrkThreads = 2
 type load struct {
 	target
 	paths       []string
+	users       bool // wrk sends a user for each path, and no tags
 	connections int
 	streams     int           // per HTTP/2 connection
 	duration    time.Duration // whole seconds
@@ -70,7 +71,7 @@ func (l load) run(ctx context.Context, g *group) (loadResult, error) {
 }
 
 func (l load) runWrk(ctx context.Context, g *group) (r loadResult, err error) {
-	script := map[string]any{"Host": loadHost, "TagHeader": tagHeader, "Tag": canaryRelease, "Paths": l.paths}
+	script := map[string]any{"Host": loadHost, "TagHeader": tagHeader, "Tag": canaryRelease, "Paths": l.paths, "Users": l.users}
 	if err := g.render("wrk.lua", "wrk.lua", script); err != nil {
 		return r, err
 	}

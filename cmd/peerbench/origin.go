@@ -23,6 +23,8 @@ const (
 	bodySize      = 1024
 	// echoQuery makes an origin answer with an echo instead of its usual body.
 	echoQuery = "?peerbench=echo"
+	// failQuery, followed by the release of an origin, makes that origin answer with status 500.
+	failQuery = "&fail="
 )
 
 // releases are those of bench.origins.
@@ -117,6 +119,9 @@ func (o *origin) handle(fd int, buffer, partial []byte) (rest []byte, ok bool) {
 func (o *origin) respond(head []byte) []byte {
 	o.stats.Requests++
 	line, fields, _ := bytes.Cut(head, []byte("\r\n"))
+	if bytes.Contains(line, []byte(failQuery)) && bytes.Contains(line, []byte(failQuery+o.Release)) {
+		return bytes.Replace(o.response, []byte("200 OK"), []byte("500 Internal Server Error"), 1)
+	}
 	if !bytes.Contains(line, []byte(echoQuery)) {
 		// Health probes use other paths and carry no tag.
 		if bytes.HasPrefix(line, []byte("GET /api/")) && bytes.Contains(fields, []byte(canaryRelease)) != (o.Release == canaryRelease) {

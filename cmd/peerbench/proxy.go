@@ -32,13 +32,18 @@ type setup struct {
 	accessLog bool
 	routes    []route // for grayfed
 	paths     []string
+	// users gives the release steps, and each request a user instead of a tag.
+	users bool
+	// started starts that release before the load.
+	started bool
 }
 
 // proxy is a running proxy. Only its process group is measured, so grayfed's etcd is not.
 type proxy struct {
 	*process
 	target
-	accessLog string // where it writes the access log, if that is on
+	accessLog string  // where it writes the access log, if that is on
+	edges     []*edge // the one edge, if the proxy is grayfed
 }
 
 // job is the data for the configuration templates of the other proxies.
@@ -93,7 +98,7 @@ func (b *bench) startPeer(g *group, s setup) (proxy, error) {
 		}
 	}
 	p, err := g.startLimited(b.Workers, s.peer, program, args...)
-	return proxy{p, j.target, g.path("access.log")}, err
+	return proxy{p, j.target, g.path("access.log"), nil}, err
 }
 
 // startGrayfed starts a federation of one edge and registers the origins with it.
@@ -108,7 +113,7 @@ func (b *bench) startGrayfed(ctx context.Context, g *group, s setup) (proxy, err
 			return proxy{}, err
 		}
 	}
-	return proxy{e.process, e.target, e.log}, nil // the access log goes to standard output
+	return proxy{e.process, e.target, e.log, edges}, nil // the access log goes to standard output
 }
 
 // goProxy does the job with httputil.ReverseProxy. Its pool of idle connections is as large

@@ -41,7 +41,7 @@ type figure struct {
 	Measured float64  `json:"measured"`
 	AtMost   *float64 `json:"at_most,omitempty"`
 	Missed   bool     `json:"missed,omitempty"`
-	// Required says that the goal is about correctness, so missing it fails the run.
+	// Required says that missing the goal fails the run.
 	Required bool `json:"required,omitempty"`
 }
 
@@ -60,11 +60,14 @@ func (r *report) goal(name string, measured, atMost float64, unit string) {
 	r.Figures = append(r.Figures, figure{Name: name, Unit: unit, Measured: measured, AtMost: &atMost, Missed: measured > atMost})
 }
 
-// requireNone adds a count that must be 0.
-func (r *report) requireNone(name string, count int) {
-	r.goal(name, float64(count), 0, "")
+// require adds a goal that fails the run if it is missed.
+func (r *report) require(name string, measured, atMost float64, unit string) {
+	r.goal(name, measured, atMost, unit)
 	r.Figures[len(r.Figures)-1].Required = true
 }
+
+// requireNone adds a count that must be 0.
+func (r *report) requireNone(name string, count int) { r.require(name, float64(count), 0, "") }
 
 // incorrect returns an error that names the required goals that are missed, or nil.
 func (r *report) incorrect() (err error) {

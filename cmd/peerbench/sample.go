@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // sample is one measurement of one proxy under load.
@@ -28,7 +30,12 @@ func (b *bench) measure(ctx context.Context, g *group, with setup, connections i
 	if err != nil {
 		return sample{}, err
 	}
-	l := load{target: p.target, paths: with.paths, connections: connections, streams: b.Streams, duration: b.Warmup}
+	if with.started {
+		if err := advance(ctx, p.edges, canaryRelease, rollout.CommandStart, costPercent); err != nil {
+			return sample{}, err
+		}
+	}
+	l := load{target: p.target, paths: with.paths, users: with.users, connections: connections, streams: b.Streams, duration: b.Warmup}
 	warmup, err := l.run(ctx, g)
 	if err != nil {
 		return sample{}, fmt.Errorf("warm up: %w", err)
@@ -41,6 +48,9 @@ func (b *bench) measure(ctx context.Context, g *group, with setup, connections i
 		return sample{}, err
 	}
 	s := newSample(result, before, after, with.peer != peerDirect, connections)
+	if canaries := after.stats[1].Requests - before.stats[1].Requests; with.users && with.started != (100*canaries > costPercent/2*s.Requests) {
+		s.Faults = append(s.Faults, fmt.Sprintf("the canary got %d of %d requests", canaries, s.Requests))
+	}
 	if with.accessLog {
 		p.stop() // flushes the log
 		err = s.checkAccessLog(p.accessLog, warmup.Requests+s.Requests)

@@ -27,6 +27,8 @@ type mode struct {
 	goal float64
 	// changes is the default of -changes. It is 0 unless the mode runs grayfed apply.
 	changes int
+	// runs is the default of -runs. It is 0 unless the mode ends releases.
+	runs int
 }
 
 func modes() map[string]mode {
@@ -50,6 +52,12 @@ func modes() map[string]mode {
 		"apply-large": {help: "like apply, among many routes", run: (*bench).applyLarge, peers: grayfed, changes: 300},
 		"apply-kill":  {help: "edges that differ after an apply, while processes are killed", run: (*bench).applyKill, peers: grayfed, changes: 200},
 		"apply-git":   {help: "time from a Git commit until all edges run it", run: (*bench).applyGit, peers: grayfed, changes: 10},
+
+		"abort":         {help: "time from an abort until the last answer of a canary", run: (*bench).abortWithEtcd, peers: grayfed, runs: 200},
+		"abort-no-etcd": {help: "like abort, while etcd is down", run: (*bench).abortWithoutEtcd, peers: grayfed, runs: 200},
+		"release-harm":  {help: "time until the edges stop a release whose errors rise", run: (*bench).harm, peers: grayfed, runs: 20},
+		"release-users": {help: "users who change sides over steps, a lost zone and restarts", run: (*bench).releaseUsers, peers: grayfed},
+		"release-cost":  {help: "cost per request with a release in progress", run: (*bench).releaseCost, peers: grayfed, connections: []int{64}},
 	}
 }
 
@@ -74,6 +82,9 @@ type settings struct {
 	Changes          int `json:"changes"`
 	Routes           int `json:"routes"`
 	Seed             int `json:"seed"`
+	Runs             int `json:"runs"`
+	Parallel         int `json:"parallel"`
+	Users            int `json:"users"`
 
 	Output string `json:"-"`
 	Keep   bool   `json:"-"`
@@ -111,7 +122,7 @@ func parseSettings(args []string, stderr io.Writer) (settings, error) {
 
 	names, help := slices.Sorted(maps.Keys(modes())), "what to measure:\n"
 	for _, name := range names {
-		help += fmt.Sprintf("  %-11s %s\n", name, modes()[name].help)
+		help += fmt.Sprintf("  %-13s %s\n", name, modes()[name].help)
 	}
 	flags.StringVar(&s.Mode, "mode", "load", help)
 	number(&s.Rounds, "rounds", 5, 1, 100, "how often each measurement is repeated")
@@ -132,11 +143,14 @@ func parseSettings(args []string, stderr io.Writer) (settings, error) {
 	number(&s.Idle, "idle", 10000, 1, 30000, "mode idle: connections to keep open")
 	number(&s.Registrations, "registrations", 1000, 1, 20000, "mode register: registrations per edge")
 	number(&s.RegistrationRate, "registration-rate", 100, 1, 10000, "mode register: registrations per second")
-	number(&s.Rate, "rate", 2000, 1, 50000, "modes kill, apply and apply-large: requests per second")
+	number(&s.Rate, "rate", 2000, 1, 50000, "modes kill, apply, apply-large, abort* and release-harm: requests per second")
 	number(&s.Instances, "instances", 100000, instanceServices, 1000000, "mode instances: instances to register")
 	number(&s.Changes, "changes", 0, 0, 100000, "modes apply*: changes to measure; 0 means 1000 for apply, 300 for apply-large, 200 for apply-kill and 10 for apply-git")
 	number(&s.Routes, "routes", 10000, routesPerService, 100000, "modes apply-large and apply-git: routes in the documents")
 	number(&s.Seed, "seed", 0, 0, math.MaxInt32, "mode apply-kill: seed of the victims and moments; 0 chooses one")
+	number(&s.Runs, "runs", 0, 0, 1000, "modes abort* and release-harm: releases to end; 0 means 200 for abort* and 20 for release-harm")
+	number(&s.Parallel, "parallel", 2, 1, 20, "mode release-harm: releases at once, each with the full rate")
+	number(&s.Users, "users", allUsers, 1000, 10*allUsers, "mode release-users: users to ask in each pass")
 	flags.StringVar(&s.Grayfed, "grayfed", "bin/grayfed", "the grayfed binary to measure")
 	flags.StringVar(&s.Output, "o", "table", "output format: table or json")
 	flags.BoolVar(&s.Keep, "keep", false, "keep the generated configurations and the logs, and print their folder")
@@ -152,6 +166,7 @@ func parseSettings(args []string, stderr io.Writer) (settings, error) {
 		s.Connections = s.mode.connections
 	}
 	s.Changes = cmp.Or(s.Changes, s.mode.changes)
+	s.Runs = cmp.Or(s.Runs, s.mode.runs)
 	if s.Mode == "kill" {
 		s.Duration = cmp.Or(s.Duration, 10*time.Second)
 	}
