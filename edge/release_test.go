@@ -320,6 +320,24 @@ func TestDocumentChangesDuringARelease(t *testing.T) {
 	})
 }
 
+// az1 leads the release, and tries a document in which it would be complete.
+func TestTrialDoesNotMoveARelease(t *testing.T) {
+	f := startFleet(t, 2)
+	a := f.edges[0]
+	f.serve(0, "users", "v1", nil)
+	f.serve(0, "users", "v2", nil)
+	a.apply("default", gradualDocuments("v1", "v2", "steps: [{ percent: 10 }]"))
+	a.command("r", rollout.CommandStart)
+	f.awaitRelease(nil, `"percent":10`)
+	a.begin("default", api.ActionApply, trialOf(releaseDocument("r", "users", "v2", "steps: [{ percent: 10, for: 1s }], analysis: { min_requests: 0 }"), time.Hour))
+	all := f.edges
+	f.edges = all[:1]
+	f.awaitRelease(nil, "the next step waits, because edge az2-edge has other documents")
+	_, err := all[1].tryCommand("r", rollout.CommandPromote)
+	expectProblem(t, err, api.ProblemReleaseState, "edge az1-edge has other documents")
+	must(t, sides(all, 10, "v2", "v1"))
+}
+
 // The service web calls users through the other edge, and passes on the header that the path names.
 func TestLanes(t *testing.T) {
 	f := startFleet(t, 2)

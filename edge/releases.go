@@ -27,10 +27,15 @@ func (e *Edge) newReleases(context.Context) error {
 type releaseFederation struct{ edge *Edge }
 
 func (f releaseFederation) Edges() []federation.Edge {
-	others := slices.DeleteFunc(f.edge.members.All(), func(e federation.Edge) bool {
-		return e.ID == f.edge.self.ID || e.Status == federation.EdgeDead || e.Status == federation.EdgeLeft
+	e := f.edge
+	others := slices.DeleteFunc(e.members.All(), func(e federation.Edge) bool {
+		return e.Status == federation.EdgeDead || e.Status == federation.EdgeLeft
 	})
-	return slices.SortedFunc(slices.Values(append(others, f.edge.self)), func(a, b federation.Edge) int { return cmp.Compare(a.ID, b.ID) })
+	if e.members.IsIsolated() { // this may be the edge that is cut off, so only an expired lease counts
+		others = e.members.Registrations()
+	}
+	others = slices.DeleteFunc(others, func(other federation.Edge) bool { return other.ID == e.self.ID })
+	return slices.SortedFunc(slices.Values(append(others, e.self)), func(a, b federation.Edge) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (f releaseFederation) ReachesEtcd() bool {
@@ -38,12 +43,4 @@ func (f releaseFederation) ReachesEtcd() bool {
 	return status.Synced && status.StaleSince.IsZero()
 }
 
-func (f releaseFederation) Agrees() bool {
-	e, docs := f.edge, f.edge.config.Documents()
-	others := f.Edges()
-	if e.members.IsIsolated() { // this may be the edge that is cut off
-		others = e.members.Registrations()
-	}
-	return e.notReady() == nil && docs.Problem == nil &&
-		!slices.ContainsFunc(others, func(other federation.Edge) bool { return other.ID != e.self.ID && other.Config != docs.Hash })
-}
+func (f releaseFederation) Serves() bool { return f.edge.notReady() == nil }

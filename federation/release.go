@@ -74,6 +74,8 @@ const (
 	ReleaseOpen Closure = iota
 	// ReleaseNotReady: instances that the document requires are missing.
 	ReleaseNotReady
+	// ReleaseChanged: the document selects other instances than the release in progress.
+	ReleaseChanged
 	// ReleaseAborted: the release was taken back.
 	ReleaseAborted
 )

@@ -45,7 +45,7 @@ func commandRelease(command rollout.Command) handlerFunc {
 		}
 		var body api.ReleaseCommand
 		if r.ContentLength != 0 {
-			if err := s.readJSON(r, &body); err != nil {
+			if err := s.readJSON(r, &body); err != nil && command != rollout.CommandAbort { // a typing error must not delay an abort
 				return nil, err
 			}
 		}

@@ -20,7 +20,7 @@ func TestReleaseCommandsNeedTheWorkspace(t *testing.T) {
 		}
 		r.expect(http.StatusOK, shopToken, line, "")
 		r.expect(http.StatusOK, writeToken, line, `{"author":"ops","reason":"why","if_generation":3}`)
-		r.expect(http.StatusUnprocessableEntity, writeToken, line, `{"percent":5}`)
+		r.expect(map[bool]int{true: http.StatusOK, false: http.StatusUnprocessableEntity}[command == "abort"], writeToken, line, `{"percent":5}`)
 		r.expect(http.StatusNotFound, writeToken, "POST /v1/releases/v3/"+command, "")
 	}
 }

@@ -33,8 +33,11 @@ func (b *setBuilder) readRelease(doc *draft) {
 			}
 		}
 	}).required("a mapping from service to selector").notEmpty("no service", "at least one")
+	if o.entries["steps"] != nil { // its users have not asked for it
+		r.Fallback = federation.Permissive
+	}
 	o.choice("fallback", (*string)(&r.Fallback), string(federation.Strict), string(federation.Permissive)).
-		doc("What happens when no instance of the release is usable in any zone: 503 (strict), or the baseline answers (permissive).")
+		doc("What happens when no instance of the release is usable in any zone: 503 (strict), or the baseline answers (permissive, the default with steps).")
 	o.flag("paused", &r.Paused).doc("Treats requests of the release like untagged ones.")
 	doc.decodeRollout(doc.release.Spec)
 	for _, name := range []string{"percent", "weight"} {

@@ -40,16 +40,45 @@ func (f *Forwarder) SetReleaseStates(states federation.ReleaseStates) {
 }
 
 // leaveAbortedRelease repeats the release decision before a retry, if the release was aborted meanwhile.
+// A complete release is the baseline, so its abort shows as another baseline.
 func (r *Request) leaveAbortedRelease() {
-	s := &r.search
-	if !s.decision.Canary {
+	s, service := &r.search, r.f.service(r.Route.Service)
+	if service == nil || service.current.Load() == s.plan {
 		return
 	}
-	if service := r.f.service(r.Route.Service); service != nil {
-		if plan := service.current.Load(); plan != s.plan && plan.Decide(r.Tag).Reason == route.ReasonReleaseAborted {
-			r.reloadPlan()
+	now := service.current.Load().Decide(r.Tag)
+	if s.decision.Canary && now.Reason == route.ReasonReleaseAborted || !s.decision.Canary && !now.Canary && now.Lane.SelectorHash != s.decision.Lane.SelectorHash {
+		r.reloadPlan()
+	}
+}
+
+// abortedSubset is the instances of one service that an aborted release selects.
+type abortedSubset struct {
+	release, service string
+	selector         federation.Selector
+	baseline         *federation.Selector
+}
+
+// abortedSubsets returns those of an aborted release. The caller holds mu.
+func (f *Forwarder) abortedSubsets(name string) (subsets []abortedSubset) {
+	for _, r := range f.config.Releases {
+		if r.Name != name {
+			continue
+		}
+		for service, selector := range r.Services {
+			subsets = append(subsets, abortedSubset{name, service, selector, f.states.Baseline(f.declared[service])})
 		}
 	}
+	return subsets
+}
+
+// serves reports whether a stream has reached the subset by the release, or while that was the baseline.
+func (a abortedSubset) serves(r *Request) bool {
+	i := r.Instance()
+	if r.Route.Service != a.service || r.From != "" { // the sending edge ends its own streams
+		return false
+	}
+	return r.Release() == a.release && !r.FellBack() || r.Release() == "" && i != nil && a.selector.Matches(i) && a.baseline != nil && !a.baseline.Matches(i)
 }
 
 // FellBack reports whether the baseline has answered in place of a release.

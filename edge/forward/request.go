@@ -58,8 +58,8 @@ type Input struct {
 type Result struct {
 	From    string // the edge that sent the request here; empty for a client's
 	Retries int
-	// HidBadResponse is set if a response with 502, 503 or 504 was dropped for a retry.
-	HidBadResponse bool
+	// HidFailure is set if an endpoint of the first lane failed the request, even if a retry succeeded.
+	HidFailure bool
 	// Failure ended the last attempt or the response. It is nil if nothing failed.
 	Failure *exchange.Error
 	// Limit names the setting that ended the last wait, such as "timeouts.request of 15s".
@@ -112,12 +112,12 @@ func (r *Request) Send() Reason {
 		if why == retryNone {
 			return r.reasonFor(failure)
 		}
+		r.HidFailure = r.HidFailure || (why == retryBadResponse || why == retryBroken && failure.Fault == exchange.FaultUpstream) && !r.FellBack()
 		r.leaveAbortedRelease()
 		var ok bool
 		if next, ok = r.pickRetry(why); !ok {
 			return r.reasonFor(failure)
 		}
-		r.HidBadResponse = r.HidBadResponse || why == retryBadResponse
 		r.x.NewConn = r.retry.newConn
 		r.Retries++
 		r.f.metrics.retries[why].Inc()

@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -14,6 +15,7 @@ type draining struct {
 	endpoints map[*endpoint]time.Time // draining or removed
 	routes    map[routeKey]time.Time  // removed from the configuration
 	releases  map[string]time.Time    // aborted; abortGrace is their timeout
+	subsets   []abortedSubset         // in place of releases, in the result of expiredDrains
 }
 
 type routeKey struct{ route, service string }
@@ -97,7 +99,7 @@ func (f *Forwarder) expiredDrains(now time.Time) draining {
 		if f.states.Closed[name] != federation.ReleaseAborted || now.Sub(since) >= retiredRouteMemory {
 			delete(f.draining.releases, name)
 		} else if now.Sub(since) >= abortGrace {
-			expired.releases[name] = since
+			expired.subsets = append(expired.subsets, f.abortedSubsets(name)...)
 		}
 	}
 	return expired
@@ -106,7 +108,7 @@ func (f *Forwarder) expiredDrains(now time.Time) draining {
 // endStreams cancels the tunnels and streams of expired drains. Other requests have their
 // own timeouts.
 func (f *Forwarder) endStreams(expired draining) {
-	if len(expired.endpoints)+len(expired.routes)+len(expired.releases) == 0 {
+	if len(expired.endpoints)+len(expired.routes)+len(expired.subsets) == 0 {
 		return
 	}
 	ended := 0
@@ -114,8 +116,7 @@ func (f *Forwarder) endStreams(expired draining) {
 		isExpired := func(e *endpoint) bool {
 			_, byEndpoint := expired.endpoints[e]
 			_, byRoute := expired.routes[routeKey{r.Route.ID, r.Route.Service}]
-			_, byRelease := expired.releases[r.Release()]
-			return byEndpoint || byRoute || byRelease && !r.FellBack()
+			return byEndpoint || byRoute || slices.ContainsFunc(expired.subsets, func(a abortedSubset) bool { return a.serves(r) })
 		}
 		if r.cancelIf(&r.streamEndpoint, exchange.ErrDrained, isExpired) {
 			ended++

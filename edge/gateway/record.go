@@ -33,14 +33,14 @@ func (r *activeRequest) record(duration time.Duration) {
 }
 
 // analyse counts a forwarded request for the analysis of its service's release. It leaves out what
-// the loss of a zone causes: a fallback to the baseline, and the time that retries take.
+// the loss of a zone causes: endpoints that cannot be reached, and the time that retries take.
 func (r *activeRequest) analyse(now time.Time) {
 	f := r.forward
-	if f.FellBack() && !f.HidBadResponse {
+	if f.FellBack() && !f.HidFailure {
 		return
 	}
 	brokeOff := f.Failure != nil && f.Failure.Fault == exchange.FaultUpstream && !f.Failure.Timeout // a stream may be silent
-	o := lane.Outcome{Release: f.Release(), Failed: r.resultStatus() >= 500 || f.HidBadResponse || brokeOff}
+	o := lane.Outcome{Release: f.Release(), Failed: r.resultStatus() >= 500 || f.HidFailure || brokeOff}
 	if f.Retries == 0 {
 		o.Latency = r.latency
 	}

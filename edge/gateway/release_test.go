@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"io"
 	"testing"
 
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -27,21 +28,21 @@ func (s *scripted) RoundTrip(x *exchange.Exchange) error {
 
 // The canary v2-a is tried first, and v2-b of another zone second.
 func TestWhatCountsAgainstARelease(t *testing.T) {
-	refused := &exchange.Error{Phase: exchange.PhaseConnect, Fault: exchange.FaultUpstream, Err: exchange.ErrUnreachable}
 	for name, c := range map[string]struct {
-		status   map[string]int // by instance; -1 refuses the connection
+		status   map[string]int // by instance; -1 refuses the connection, and -2 breaks it
 		abort    bool           // during the first attempt
 		answers  string
 		want     rollout.Counts
 		baseline uint64
 	}{
-		"an answer":                  {answers: "v2-a", want: rollout.Counts{Requests: 1}},
-		"a client's mistake":         {status: map[string]int{"v2-a": 404}, answers: "v2-a", want: rollout.Counts{Requests: 1}},
-		"an error":                   {status: map[string]int{"v2-a": 500}, answers: "v2-a", want: rollout.Counts{Requests: 1, Errors: 1}},
-		"an error that a retry hid":  {status: map[string]int{"v2-a": 503}, answers: "v2-b", want: rollout.Counts{Requests: 1, Errors: 1}},
-		"a zone that is lost":        {status: map[string]int{"v2-a": -1}, answers: "v2-b", want: rollout.Counts{Requests: 1}},
-		"a fallback to the baseline": {status: map[string]int{"v2-a": -1, "v2-b": -1}, answers: "v1"},
-		"a retry after an abort":     {status: map[string]int{"v2-a": -1}, abort: true, answers: "v1", baseline: 1},
+		"an answer":                     {answers: "v2-a", want: rollout.Counts{Requests: 1}},
+		"a client's mistake":            {status: map[string]int{"v2-a": 404}, answers: "v2-a", want: rollout.Counts{Requests: 1}},
+		"an error":                      {status: map[string]int{"v2-a": 500}, answers: "v2-a", want: rollout.Counts{Requests: 1, Errors: 1}},
+		"an error that a retry hid":     {status: map[string]int{"v2-a": 503}, answers: "v2-b", want: rollout.Counts{Requests: 1, Errors: 1}},
+		"a zone that is lost":           {status: map[string]int{"v2-a": -1}, answers: "v2-b", want: rollout.Counts{Requests: 1}},
+		"a fallback to the baseline":    {status: map[string]int{"v2-a": -1, "v2-b": -1}, answers: "v1"},
+		"a crash that the baseline hid": {status: map[string]int{"v2-a": -2, "v2-b": -2}, answers: "v1", want: rollout.Counts{Requests: 1, Errors: 1}},
+		"a retry after an abort":        {status: map[string]int{"v2-a": -1}, abort: true, answers: "v1", baseline: 1},
 	} {
 		var g *Edge
 		var last string
@@ -54,7 +55,7 @@ func TestWhatCountsAgainstARelease(t *testing.T) {
 						g.Forwarder.SetReleaseStates(federation.ReleaseStates{Closed: map[string]federation.Closure{"v2-beta": federation.ReleaseAborted}})
 					}
 					if c.status[i.ID] < 0 {
-						return refused
+						return &exchange.Error{Phase: exchange.PhaseAwait, Fault: exchange.FaultUpstream, Wrote: c.status[i.ID] == -2, Err: io.ErrUnexpectedEOF}
 					}
 					x.Response.Status = c.status[i.ID]
 					return nil

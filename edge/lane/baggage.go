@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/route"
@@ -32,15 +33,13 @@ func members(header *exchange.Fields) iter.Seq[string] {
 			for rest := field.Value; field.ID == exchange.FieldBaggage && rest != ""; {
 				var member string
 				member, rest, _ = strings.Cut(rest, ",")
-				if member = trim(member); member != "" && !yield(member) {
+				if member = codec.TrimSpace(member); member != "" && !yield(member) {
 					return
 				}
 			}
 		}
 	}
 }
-
-func trim(text string) string { return strings.Trim(text, " \t") }
 
 func readBaggage(r *filter.Request) (b baggage) {
 	var tag string
@@ -50,13 +49,13 @@ func readBaggage(r *filter.Request) (b baggage) {
 		}
 		b.isPresent = true
 		member, _, _ = strings.Cut(member, ";") // properties
-		switch name, value, _ := strings.Cut(member, "="); trim(name) {
+		switch name, value, _ := strings.Cut(member, "="); codec.TrimSpace(name) {
 		case memberRelease:
-			tag = trim(value)
+			tag = codec.TrimSpace(value)
 		case memberService:
-			b.service = trim(value)
+			b.service = codec.TrimSpace(value)
 		case memberUser:
-			b.user = parseHex(trim(value))
+			b.user = parseHex(codec.TrimSpace(value))
 		}
 	}
 	start := len(r.Text)
@@ -94,7 +93,7 @@ func writeBaggage(r *filter.Request, s *Request, to *Service) {
 		for rest, more := r.Tag.Value, true; more; {
 			var name string
 			name, rest, more = strings.Cut(rest, ",")
-			if b = append(b, trim(name)...); more {
+			if b = append(b, codec.TrimSpace(name)...); more {
 				b = append(b, "%2C"...)
 			}
 		}

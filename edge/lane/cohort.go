@@ -81,16 +81,6 @@ func (c *cohort) side(r *filter.Request, s *Request) (side, uint64) {
 	return baseline, user
 }
 
-// identify returns the user of a request with a tag, or 0. It may come from a service.
-func (r *running) identify(request *filter.Request, release string) uint64 {
-	for i := range r.cohorts {
-		if c := &r.cohorts[i]; c.name == release {
-			return c.user(request, true)
-		}
-	}
-	return 0
-}
-
 // giveCookie notes that the response sets a cohort's cookie, and returns its value.
 func (s *Request) giveCookie(c *cohort) string {
 	if s.visitor == "" {

@@ -111,7 +111,7 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 	if trusts {
 		s.user = carried.user
 	}
-	var dropper *Service
+	isBlamed := false
 	switch {
 	case r.Tag.Accepted:
 	case trusts && carried.tag != "":
@@ -119,32 +119,42 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 		r.Request.Header.Set(exchange.FieldXReleaseTag, carried.tag)
 		a.service(carried.service).count(r, restored)
 	default:
-		dropper = a.caller(r, s)
+		var dropper *Service
+		dropper, s.inner = a.caller(r, s)
 		dropper.count(r, lost)
-		s.inner = dropper != nil
+		isBlamed = dropper != nil
 	}
-	if now != nil {
-		a.decide(r, s, now, to)
+	if now != nil && r.Tag.Accepted {
+		a.follow(r, s, now, to)
+	} else if now != nil {
+		a.decide(r, s, now, to, isBlamed)
 	}
 	if r.Tag.Accepted {
 		writeBaggage(r, s, to)
-		a.noteCall(r, s, to)
+		a.noteCall(r, s, to, !carried.isPresent)
 	} else if carried.isPresent {
 		writeBaggage(r, s, nil)
 	}
 }
 
-// decide puts a request without a tag into the cohorts, and finds the meter that counts it.
-func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Service) {
-	m := now.measured[to.name]
-	if r.Tag.Accepted {
-		if s.measured = m; m != nil && s.user == 0 {
-			s.user = now.identify(r, m.release)
-		}
+// follow finds the user of a request with a tag, and the meter that counts it. Without a key, a tester
+// or a monitor is known by its address, so that its errors count as one user's.
+func (a *Assigner) follow(r *filter.Request, s *Request, now *running, to *Service) {
+	if s.measured = now.measured[to.name]; s.user != 0 {
 		return
 	}
+	for i := 0; i < len(now.cohorts) && s.user == 0; i++ {
+		s.user = now.cohorts[i].user(r, true)
+	}
+	if _, fromInstance := (*a.addresses.Load())[r.Client]; s.user == 0 && !fromInstance {
+		s.user = rollout.HashUser(r.Client)
+	}
+}
+
+// decide puts a request without a tag into the cohorts, and finds the meter that counts it.
+func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Service, isBlamed bool) {
+	m := now.measured[to.name]
 	owner, fromInstance := (*a.addresses.Load())[r.Client]
-	named := s.inner
 	s.inner = s.inner || fromInstance
 	start := len(r.Text)
 	for i := range now.cohorts {
@@ -162,7 +172,7 @@ func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Servi
 		}
 	}
 	// With a user's key the lane goes on without a tag. The address may also be a proxy's.
-	if fromInstance && !named && s.user == 0 {
+	if fromInstance && !isBlamed && s.user == 0 {
 		a.service(owner).count(r, lost)
 	}
 	r.Tag = route.RequestTag{Value: route.Baseline, Accepted: true, Assigned: true}

@@ -211,12 +211,23 @@ func TestServicesThatDropTheTagAreNamed(t *testing.T) {
 	}
 	g := newRig(50, byUser)
 	first := g.send("web", inIP, true, trace)
+	g.send("orders", outIP, true, trace, "baggage: "+first.sent("baggage"), "x-release-tag: r")
 	second := g.send("web", inIP, true, trace)
 	id := first.ID
 	first.lane.Reset()
 	g.send("web", outIP, true, "x-request-id: "+id, "baggage: grayfed-service=web")
 	if g.send("web", outIP, true, "baggage: grayfed-release=r,grayfed-service=invented"); second.Tag.Value != "r" || g.Losses() != nil {
 		t.Errorf("a client with two requests in one trace gets %q, losses %+v", second.Tag.Value, g.Losses())
+	}
+}
+
+func TestErrorsOfATesterCountAsOneUser(t *testing.T) {
+	g := newRig(50, byUser)
+	for n := range 10 {
+		g.Observe(&g.send("orders", outIP, true, "x-release-tag: r").lane, lane.Outcome{Release: "r", Failed: true}, time.Now().Add(time.Duration(n)*100*time.Millisecond))
+	}
+	if got := g.meter.Flush(50, 0).Windows[0].Errors.Canary; got != 1 {
+		t.Errorf("%d errors count", got)
 	}
 }
 

@@ -128,15 +128,21 @@ func sender(r *filter.Request) uint64 {
 	return rollout.HashUser(r.Client) + 3*rollout.HashUser(agent)
 }
 
-func (a *Assigner) noteCall(r *filter.Request, s *Request, to *Service) {
+// noteCall enters the request's ids into the table. Only the first request of a trace enters that: a
+// later hop would make the client's other requests look like those of a service.
+func (a *Assigner) noteCall(r *filter.Request, s *Request, to *Service, isFirstHop bool) {
 	for i, id := range [...]string{r.ID, s.traceID()} {
-		if id == "" || r.DryRun {
+		isForeign := i == 1 || id == s.ReceivedID
+		if id == "" || r.DryRun || isForeign && !isFirstHop {
 			continue
 		}
 		hash := rollout.HashUser(id)
 		slot := &a.calls[hash%callSlots]
+		if slot.id.Load() == hash {
+			continue
+		}
 		var from uint64
-		if i == 1 || id == s.ReceivedID {
+		if isForeign {
 			from = sender(r)
 		}
 		if slot.sender.Load() != from {
@@ -150,17 +156,18 @@ func (a *Assigner) noteCall(r *filter.Request, s *Request, to *Service) {
 	}
 }
 
-// caller returns the service that has sent a request without passing on the tag, or nil.
-func (a *Assigner) caller(r *filter.Request, s *Request) *Service {
+// caller returns the service that has sent a request without passing on the tag, or nil. It is only
+// certain by an id that this edge has made. Other ids must not affect routing.
+func (a *Assigner) caller(r *filter.Request, s *Request) (_ *Service, certain bool) {
 	for _, id := range [...]string{s.ReceivedID, s.traceID()} {
 		if id == "" {
 			continue
 		}
 		hash := rollout.HashUser(id)
 		slot := &a.calls[hash%callSlots]
-		if slot.id.Load() == hash && slot.sender.Load() != sender(r) {
-			return slot.service.Load()
+		if from := slot.sender.Load(); slot.id.Load() == hash && from != sender(r) {
+			return slot.service.Load(), from == 0
 		}
 	}
-	return nil
+	return nil, false
 }

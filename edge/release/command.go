@@ -96,6 +96,9 @@ func (m *Manager) next(v *view, spec *rollout.Spec, s rollout.State, command rol
 		if reason := s.Blocked(spec, m.missing(v, spec)); reason != "" {
 			return s, stateProblem("release " + spec.Name + " cannot be promoted now: " + reason)
 		}
+		if edge, known := m.dissenter(v, spec.Name); known {
+			return s, stateProblem("release " + spec.Name + " cannot be promoted now: " + describeDissent(edge, known))
+		}
 		if full {
 			return s.Advance(100, v.baselines, by), nil
 		}

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,13 +84,13 @@ func (m *Manager) confirm(ctx context.Context, name string) error {
 	return m.update(ctx, name, false, func(_ *view, s rollout.State) (rollout.State, error) { return s, nil })
 }
 
-// agreeFor is how long all edges must have run the same documents before states follow them.
+// agreeFor is how long all edges must have had the same documents before a release stops or begins
+// again for them. An editor may remove a file for a moment.
 const agreeFor = time.Second
 
 // maintain keeps etcd up to date until ctx ends. All edges decide alike, and one of them wins the write.
 func (m *Manager) maintain(ctx context.Context) {
-	var agreedOn string // the hash of the documents
-	var since time.Time
+	var agreed map[string]time.Time // since when, by the releases that must follow their documents
 	for ticks := time.Tick(tick); ; {
 		select {
 		case <-ctx.Done():
@@ -97,34 +98,42 @@ func (m *Manager) maintain(ctx context.Context) {
 		case <-ticks:
 		case <-m.wakeEtcd:
 		}
-		v := m.view.Load()
-		if len(v.states) == 0 || m.stored.Load() == nil || !m.opts.Federation.ReachesEtcd() {
+		v, before := m.view.Load(), agreed
+		if agreed = nil; len(v.states) == 0 || m.stored.Load() == nil || !m.opts.Federation.ReachesEtcd() {
 			continue
 		}
-		if agreedOn != v.documents.Hash || !m.opts.Federation.Agrees() {
-			agreedOn, since = v.documents.Hash, time.Now()
+		agreed = make(map[string]time.Time)
+		for name, s := range v.states {
+			if _, depends := v.hashes()[name]; depends && m.followDocuments(v, s).Generation != s.Generation && m.allAgree(v, name) {
+				agreed[name] = cmp.Or(before[name], time.Now())
+			}
 		}
 		for name, s := range v.states {
-			var err error
-			switch agreed := time.Since(since) >= agreeFor; {
-			case v.specs[name] == nil && s.Expired(m.opts.Now()) && agreed:
-				err = m.forget(ctx, name)
-			case !m.isConfirmed(s):
-				err = m.confirm(ctx, name)
-			case agreed && m.followDocuments(v, s).Generation != s.Generation:
-				err = m.update(ctx, name, true, func(now *view, s rollout.State) (rollout.State, error) {
-					if now.documents.Hash != agreedOn {
-						return s, nil
-					}
-					return m.followDocuments(now, s), nil
-				})
-			}
-			if err != nil {
+			since, follows := agreed[name]
+			if err := m.write(ctx, v, s, follows && (!s.Phase().InProgress() || time.Since(since) >= agreeFor)); err != nil {
 				m.opts.Log.Debug("state of a release not written, trying again", "release", name, "error", err)
 				break
 			}
 		}
 	}
+}
+
+// write makes the one change in etcd that a state needs, if any.
+func (m *Manager) write(ctx context.Context, v *view, s rollout.State, followsDocuments bool) error {
+	switch name := s.Release; {
+	case v.specs[name] == nil && s.Expired(m.opts.Now()) && m.opts.Federation.Serves():
+		return m.forget(ctx, name)
+	case !m.isConfirmed(s):
+		return m.confirm(ctx, name)
+	case followsDocuments:
+		return m.update(ctx, name, true, func(now *view, s rollout.State) (rollout.State, error) {
+			if now.hashes()[name] != v.hashes()[name] {
+				return s, nil
+			}
+			return m.followDocuments(now, s), nil
+		})
+	}
+	return nil
 }
 
 // followDocuments returns a state after its document, or that of a service, has changed.

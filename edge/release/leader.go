@@ -9,17 +9,17 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/grayfed/grayfed/federation/rollout"
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
-// leaderOf returns the edge that runs a release's checks and webhooks: the first by id that has its
-// document, and if possible reaches etcd. For a moment two edges may both lead. The compare-and-swap
-// still begins each step once.
-func leaderOf(release string, statuses map[string]status) (leader string) {
+// leaderOf returns the edge that runs checks and webhooks: the first by id, and if possible one that
+// reaches etcd. For a moment two edges may both lead. The compare-and-swap still begins each step once.
+func leaderOf(statuses map[string]status) (leader string) {
 	for _, edge := range slices.Sorted(maps.Keys(statuses)) {
-		if s := statuses[edge]; !slices.Contains(s.Lacks, release) && (leader == "" || s.ReachesEtcd && !statuses[leader].ReachesEtcd) {
+		if leader == "" || statuses[edge].ReachesEtcd && !statuses[leader].ReachesEtcd {
 			leader = edge
 		}
 	}
@@ -43,9 +43,9 @@ func (all leaders) update(ctx context.Context, m *Manager, running *sync.WaitGro
 	if len(v.states) == 0 || !m.isReady() {
 		return
 	}
-	statuses := m.statuses(v)
+	isLeader := leaderOf(m.statuses(v)) == m.self
 	leads := func(name string) bool {
-		return v.states[name].Phase().InProgress() && leaderOf(name, statuses) == m.self
+		return isLeader && v.states[name].Phase().InProgress() && v.specs[name] != nil && !v.states[name].Outdated(v.specs[name])
 	}
 	for name, l := range all {
 		if !leads(name) || l.state.Generation != v.states[name].Generation || l.spec != v.specs[name] && !reflect.DeepEqual(l.spec, v.specs[name]) {
@@ -84,7 +84,7 @@ func (l *leader) lead(ctx context.Context) {
 		}
 	})
 	hooks := l.webhooks()
-	for !l.tryStep(ctx, hooks) && wait.Sleep(ctx, tick/2) {
+	for !l.tryStep(ctx, hooks) && wait.Sleep(ctx, l.patience()) {
 	}
 	tasks.Wait()
 	<-ctx.Done()
@@ -93,12 +93,21 @@ func (l *leader) lead(ctx context.Context) {
 	l.run.leaders--
 }
 
+// patience returns the time between two looks at a release. An operator waits for the first step.
+func (l *leader) patience() time.Duration {
+	if l.state.Phase() == rollout.Waiting && l.opts.Now().Sub(l.state.Run.StepBegan) < time.Second {
+		return tick / 20
+	}
+	return tick / 2
+}
+
 var errHeld = errors.New("the step cannot begin")
 
 // tryStep reports whether it has begun the next step.
 func (l *leader) tryStep(ctx context.Context, hooks []*call) bool {
 	mayBegin := func(v *view) bool {
-		return v.states[l.spec.Name].Generation == l.state.Generation && l.state.Hold(l.spec, l.facts(v, l.spec)).Reason == ""
+		return v.states[l.spec.Name].Generation == l.state.Generation && l.state.Hold(l.spec, l.facts(v, l.spec)).Reason == "" &&
+			reflect.DeepEqual(v.specs[l.spec.Name], l.spec) && l.allAgree(v, l.spec.Name)
 	}
 	if !l.opts.Federation.ReachesEtcd() || !mayBegin(l.view.Load()) {
 		return false

@@ -36,11 +36,11 @@ const (
 
 // Federation is what a [Manager] needs to know about the other edges and etcd.
 type Federation interface {
-	// Edges returns the edges that are alive, including this one, by id.
+	// Edges returns the edges that may be serving clients, including this one, by id.
 	Edges() []federation.Edge
 	ReachesEtcd() bool
-	// Agrees reports whether all edges run the newest documents, as far as this edge can tell.
-	Agrees() bool
+	// Serves reports whether this edge has its documents and is not stopping.
+	Serves() bool
 }
 
 // Options configure a [Manager]. All are required.
@@ -94,6 +94,8 @@ type view struct {
 	states    map[string]rollout.State
 	baselines rollout.Baselines
 	digest    uint64 // of states
+	// hashes returns the result of hashDocuments.
+	hashes func() map[string]uint32
 }
 
 // New returns a manager with the states that the edge had when it last ran. It starts nothing.
@@ -103,7 +105,7 @@ func New(opts Options) *Manager {
 		wakeShare: make(chan struct{}, 1), wakeRouting: make(chan struct{}, 1), wakeEtcd: make(chan struct{}, 1), wakeSave: make(chan struct{}, 1),
 	}
 	m.markReady = sync.OnceFunc(func() { close(m.ready) })
-	m.view.Store(&view{documents: new(config.Documents), states: make(map[string]rollout.State)})
+	m.view.Store(&view{documents: new(config.Documents), states: make(map[string]rollout.State), hashes: func() map[string]uint32 { return nil }})
 	m.merge(m.load()...)
 	m.saved = m.view.Load().digest
 	opts.Registerer.MustRegister(newMetrics(m))
@@ -193,11 +195,13 @@ func (m *Manager) change(modify func(*view)) {
 	v := *m.view.Load()
 	modify(&v)
 	v.baselines = rollout.NewBaselines(v.documents.Services, v.states)
+	v.hashes = sync.OnceValue(v.hashDocuments)
 	m.view.Store(&v)
 	m.updateRuns(&v)
 	m.mu.Unlock()
 	m.Refresh()
 	wait.Wake(m.wakeShare)
+	wait.Wake(m.wakeEtcd)
 }
 
 func (m *Manager) mergeAll(states map[string]rollout.State) {

@@ -30,9 +30,9 @@ type message struct {
 type status struct {
 	Digest      uint64 `json:"digest"` // of its states
 	ReachesEtcd bool   `json:"reaches_etcd"`
-	// Lacks names the releases in progress whose documents it does not have, so it cannot lead them.
-	Lacks    []string       `json:"lacks,omitempty"`
-	LostTags []api.LostTags `json:"lost_tags,omitempty"`
+	// Documents has hashes of its documents, by release; see view.hashDocuments.
+	Documents map[string]uint32 `json:"documents,omitempty"`
+	LostTags  []api.LostTags    `json:"lost_tags,omitempty"`
 }
 
 // checkResults are the results of a release's checks and webhooks in one generation of its run.
@@ -46,6 +46,8 @@ type peer struct {
 	status
 	received, repaired time.Time
 }
+
+func (p *peer) isCurrent() bool { return time.Since(p.received) <= peerTimeout }
 
 const (
 	// peerTimeout is how long a status counts. After that, another edge takes over the lead.
@@ -73,12 +75,7 @@ func (m *Manager) send(edge string, msg message) {
 }
 
 func (m *Manager) ownStatus(v *view) status {
-	s := status{Digest: v.digest, ReachesEtcd: m.opts.Federation.ReachesEtcd()}
-	for name, state := range v.states {
-		if spec := v.specs[name]; state.Phase().InProgress() && (spec == nil || state.Outdated(spec)) {
-			s.Lacks = append(s.Lacks, name)
-		}
-	}
+	s := status{Digest: v.digest, ReachesEtcd: m.opts.Federation.ReachesEtcd(), Documents: v.hashes()}
 	for _, loss := range m.opts.Lanes.Losses() {
 		s.LostTags = append(s.LostTags, api.LostTags(loss))
 	}
@@ -93,16 +90,15 @@ func (m *Manager) sendStatus() {
 	}
 }
 
-// sendAbort sends only the abort of a state, which fits into one packet.
+// sendAbort sends only the abort of a state, which usually fits into one packet.
 func (m *Manager) sendAbort(s rollout.State) {
-	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort}}})
+	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort, Revoked: s.Revoked}}})
 }
 
 // abort puts an aborted state into effect at all edges, and has it written to etcd.
 func (m *Manager) abort(s rollout.State) {
 	m.sendAbort(s)
 	m.merge(s)
-	wait.Wake(m.wakeEtcd)
 }
 
 // Receive handles a message from another edge. It ignores what is invalid.
@@ -139,7 +135,7 @@ func (m *Manager) Receive(edge string, data []byte) {
 
 // receiveStatus notes an edge's status, and sends it all states if it has others.
 func (m *Manager) receiveStatus(edge string, s status) {
-	if len(s.Lacks) > maxStates || len(s.LostTags) > maxLostTags || slices.ContainsFunc(s.LostTags, func(l api.LostTags) bool { return len(l.Service) > 2*federation.MaxNameLength }) {
+	if len(s.Documents) > maxStates || len(s.LostTags) > maxLostTags || slices.ContainsFunc(s.LostTags, func(l api.LostTags) bool { return len(l.Service) > 2*federation.MaxNameLength }) {
 		return
 	}
 	v := m.view.Load()
@@ -151,7 +147,10 @@ func (m *Manager) receiveStatus(edge string, s status) {
 		m.peers[edge] = p
 	}
 	// A single difference is usually a change that etcd is delivering to both edges.
-	repair := s.Digest != v.digest && (s.Digest == p.Digest || time.Since(p.received) > peerTimeout) && time.Since(p.repaired) >= 2*tick
+	repair := s.Digest != v.digest && (s.Digest == p.Digest || !p.isCurrent()) && time.Since(p.repaired) >= 2*tick
+	if !maps.Equal(p.Documents, s.Documents) {
+		wait.Wake(m.wakeEtcd)
+	}
 	if p.status, p.received = s, time.Now(); repair {
 		p.repaired = p.received
 	}
@@ -172,7 +171,7 @@ func (m *Manager) statuses(v *view) map[string]status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for edge, p := range m.peers {
-		if time.Since(p.received) <= peerTimeout {
+		if p.isCurrent() {
 			all[edge] = p.status
 		}
 	}

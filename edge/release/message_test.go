@@ -32,7 +32,7 @@ type rig struct {
 
 func (*rig) Edges() []federation.Edge { return nil }
 func (*rig) ReachesEtcd() bool        { return false }
-func (*rig) Agrees() bool             { return true }
+func (*rig) Serves() bool             { return true }
 
 func newRig(t testing.TB, id string) *rig {
 	t.Helper()
@@ -130,11 +130,9 @@ func TestEdgesJudgeTogether(t *testing.T) {
 }
 
 func TestLeader(t *testing.T) {
-	up, lacks := status{ReachesEtcd: true}, status{ReachesEtcd: true, Lacks: []string{"r"}}
-	for want, statuses := range map[string]map[string]status{
-		"a": {"a": up, "b": up}, "b": {"a": {}, "b": up, "c": up}, "c": {"a": lacks, "c": {}, "d": {}}, "": {"a": lacks},
-	} {
-		if got := leaderOf("r", statuses); got != want {
+	up := status{ReachesEtcd: true}
+	for want, statuses := range map[string]map[string]status{"a": {"a": up, "b": up}, "b": {"a": {}, "b": up, "c": up}, "c": {"c": {}, "d": {}}} {
+		if got := leaderOf(statuses); got != want {
 			t.Errorf("%+v: got %q, want %q", statuses, got, want)
 		}
 	}

@@ -2,7 +2,6 @@ package release
 
 import (
 	"context"
-	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -16,8 +15,12 @@ import (
 
 // routed is what the gateway was last told.
 type routed struct {
-	view   *view
-	states federation.ReleaseStates
+	view       *view
+	states     federation.ReleaseStates
+	hasCohorts bool
+	// These are the revision and the time of the last Assigner.SetAddresses.
+	revision    int64
+	addressesAt time.Time
 }
 
 // InstancesChanged notifies the manager that a release may have become ready, or lost that.
@@ -43,13 +46,19 @@ func (m *Manager) Refresh() {
 			states.Closed[spec.Name] = closure
 		}
 	}
-	m.routed = routed{v, states}
+	m.routed.view, m.routed.states = v, states
 	// Plans come first. When a release completes, its users must find it as the baseline.
 	if before.view == nil || !sameLanes(before.view.documents, v.documents) || !reflect.DeepEqual(before.states, states) {
 		m.opts.Route(states, withBaselines(v.documents.Services, states), v.documents.Releases)
 	}
 	if before.view != v {
-		m.opts.Lanes.SetReleases(m.cohorts(v))
+		cohorts := m.cohorts(v)
+		m.opts.Lanes.SetReleases(cohorts)
+		m.routed.hasCohorts = cohorts != nil
+	}
+	if snap := m.opts.Catalog.Snapshot(); m.routed.hasCohorts && snap.Revision != before.revision && (before.revision == 0 || time.Since(before.addressesAt) >= tick) {
+		m.opts.Lanes.SetAddresses(snap)
+		m.routed.revision, m.routed.addressesAt = snap.Revision, time.Now()
 	}
 }
 
@@ -101,13 +110,9 @@ func (m *Manager) watchCallers(ctx context.Context) {
 		lost uint64
 		at   time.Time
 	}
-	known, revision := make(map[string]logged), int64(-1)
+	known := make(map[string]logged)
 	for wait.Sleep(ctx, time.Second) {
-		states := slices.Collect(maps.Values(m.States()))
-		if snap := m.opts.Catalog.Snapshot(); snap.Revision != revision && slices.ContainsFunc(states, func(s rollout.State) bool { return s.Phase().InProgress() }) {
-			revision = snap.Revision
-			m.opts.Lanes.SetAddresses(snap)
-		}
+		m.Refresh()
 		for _, loss := range m.opts.Lanes.Losses() {
 			if last := known[loss.Service]; loss.Lost > last.lost && time.Since(last.at) >= time.Minute {
 				known[loss.Service] = logged{loss.Lost, time.Now()}

@@ -31,9 +31,12 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 		status, known := statuses[e.ID]
 		s.Edges = append(s.Edges, api.ReleaseEdge{Edge: e.ID, Zone: e.Zone, Current: known && status.Digest == v.digest})
 	}
-	hold := summarize(spec, state, facts)
+	hold := v.summarize(spec, state, facts)
 	if hold.Reason == "" && !slices.ContainsFunc(slices.Collect(maps.Values(statuses)), func(s status) bool { return s.ReachesEtcd }) {
 		hold.Reason = "the next step waits for etcd, which no edge reaches; abort works without it"
+	}
+	if edge, known := m.dissenter(v, spec.Name); hold.Reason == "" && edge != "" && facts.Now.Sub(state.Run.StepBegan) >= tick {
+		hold.Reason = "the next step waits, because " + describeDissent(edge, known)
 	}
 	for _, result := range facts.Checks {
 		if hold.Reason == "" && result.Outcome != rollout.CheckPass {
@@ -48,7 +51,7 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 }
 
 // summarize returns what a release waits for, or how it has ended.
-func summarize(spec *rollout.Spec, state rollout.State, facts rollout.Facts) rollout.Hold {
+func (v *view) summarize(spec *rollout.Spec, state rollout.State, facts rollout.Facts) rollout.Hold {
 	var text string
 	switch c := state.Latest(); {
 	case c.Phase.InProgress():
@@ -59,6 +62,11 @@ func summarize(spec *rollout.Spec, state rollout.State, facts rollout.Facts) rol
 		text = "aborted by " + c.Author + ": " + c.Reason
 	case c.Phase == rollout.Complete:
 		text = "all users have it"
+		for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
+			if baseline := v.baselines.Of(service); !baseline.Equal(spec.Services[service]) {
+				text = fmt.Sprintf("it reached all users, and the baseline of %s has changed to %s since", service, baseline)
+			}
+		}
 	case spec.Paused:
 		text = "its document has paused: true, so nobody gets it"
 	case spec.Ready != nil && len(facts.Missing) > 0:
@@ -87,15 +95,22 @@ func (m *Manager) warnings(v *view, spec *rollout.Spec) (warnings []string) {
 		warnings = append(warnings, "no document of edge "+m.self+" declares this release")
 	}
 	for _, p := range v.overrides(spec.Name) {
-		warnings = append(warnings, fmt.Sprintf("the baseline of %s is %s only because of this release; name it in the Service document", p.Service, p.Baseline))
+		if state.Phase() == rollout.Aborted {
+			warnings = append(warnings, fmt.Sprintf("the baseline of %s stays %s, from an earlier run; to take that back too, apply the Release document of that run and abort again", p.Service, p.Baseline))
+		} else {
+			warnings = append(warnings, fmt.Sprintf("the baseline of %s is %s only because of this release; name it in the Service document", p.Service, p.Baseline))
+		}
+	}
+	if a := state.Overruled(); a != nil {
+		warnings = append(warnings, fmt.Sprintf("edge %s found harm, but the others had completed the release before they learned of it; abort it if that is right: %s", a.Edge, a.Reason))
 	}
 	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
 		baseline := v.baselines.Of(service)
 		needed := rollout.Spec{Release: &federation.Release{Services: map[string]federation.Selector{service: baseline}}}
 		switch {
 		case state.Phase() != rollout.Aborted:
-		case baseline.Equal(spec.Services[service]):
-			warnings = append(warnings, fmt.Sprintf("users still get %s of %s, because that is its baseline; change the Service document, or use grayfed rollback", baseline, service))
+		case baseline.Equal(spec.Services[service]) && v.baselines.Override(service) == nil:
+			warnings = append(warnings, fmt.Sprintf("users still get %s of %s, because its Service document names that as the baseline; change it, or use grayfed rollback", baseline, service))
 		case len(m.missing(v, &needed)) > 0:
 			warnings = append(warnings, fmt.Sprintf("the baseline of %s (%s) has no healthy instance, so its users get 503", service, baseline))
 		}

@@ -72,13 +72,16 @@ const (
 	// ReasonReleaseNotReady: the release lacks instances. A permissive release falls back to the
 	// baseline, and a strict one fails.
 	ReasonReleaseNotReady
+	// ReasonReleaseChanged: the release is about to begin again with other instances, so the baseline
+	// answers.
+	ReasonReleaseChanged
 	reasonCount = iota
 )
 
 var reasonNames = [reasonCount]string{
 	"unknown", "untagged", "in-release", "not-in-release", "unknown-tag", "release-paused", "tag-not-trusted",
 	"no-canary-usable", "no-baseline-usable", "no-instance", "panic", "from-peer",
-	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready",
+	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready", "release-changed",
 }
 
 // String returns the name used in logs, metrics and the API.
@@ -162,6 +165,8 @@ func (p *Plan) decideFor(c coveredRelease, tag RequestTag) Decision {
 	switch {
 	case c.closure == federation.ReleaseAborted:
 		d.Reason = ReasonReleaseAborted
+	case c.closure == federation.ReleaseChanged:
+		d.Reason = ReasonReleaseChanged
 	case c.release.Paused:
 		d.Reason = ReasonReleasePaused
 	case !tag.Accepted:

@@ -49,7 +49,7 @@ func TestNames(t *testing.T) {
 		}
 		seen[rung.String()] = true
 	}
-	for reason := range route.ReasonReleaseNotReady + 1 {
+	for reason := range route.ReasonReleaseChanged + 1 {
 		if name := reason.String(); name == "" || seen[name] && reason != route.ReasonPanic {
 			t.Errorf("reason %d is called %q", reason, name)
 		}

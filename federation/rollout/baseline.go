@@ -25,9 +25,11 @@ const maxReplaced = 8
 
 // Promotions returns the promotions of the release that no abort has taken back.
 func (s State) Promotions() []Promotion {
-	return slices.DeleteFunc(slices.Clone(s.Run.Promotions), func(p Promotion) bool {
-		return s.aborted() && !s.Abort.KeepsBaseline && p.Started.Equal(s.Run.Started)
-	})
+	return slices.DeleteFunc(slices.Clone(s.Run.Promotions), s.isRevoked)
+}
+
+func (s State) isRevoked(p Promotion) bool {
+	return slices.ContainsFunc(s.Revoked, p.Started.Equal) || s.aborted() && p.Started.Equal(s.Run.Started) && p.Started.After(s.Abort.Knew)
 }
 
 // newestOfEachService drops the promotions that a later one in the list has replaced.
@@ -89,6 +91,9 @@ func (b Baselines) Override(service string) *Promotion {
 	return nil
 }
 
+// Declared returns the baseline that a service's document names.
+func (b Baselines) Declared(service string) federation.Selector { return b.declared[service] }
+
 // Of returns the subset that requests without a release get.
 func (b Baselines) Of(service string) federation.Selector {
 	if p := b.Override(service); p != nil {
@@ -134,13 +139,10 @@ func (b Baselines) promote(s State, now time.Time) (promotions []Promotion) {
 
 // Settle ends the promotions whose Service documents have moved on, and reports whether there were any.
 func (s State) Settle(b Baselines, by Cause) (State, bool) {
-	if s.aborted() {
-		return s, false
-	}
 	promotions, reason := slices.Clone(s.Run.Promotions), ""
 	for i, p := range promotions {
 		declared, ok := b.declared[p.Service]
-		if !p.Settled && (!ok || b.isSettled(p, declared)) {
+		if !p.Settled && !s.isRevoked(p) && (!ok || b.isSettled(p, declared)) {
 			promotions[i].Settled, reason = true, "the document of service "+p.Service+" decides its baseline again"
 		}
 	}

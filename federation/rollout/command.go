@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
 // Command is what an operator tells a release.
@@ -27,9 +29,9 @@ func (s State) Commands(spec *Spec) []Command {
 		return []Command{CommandResume, CommandPromote, CommandAbort}
 	case phase.InProgress():
 		return []Command{CommandPromote, CommandPause, CommandAbort}
-	case phase == Aborted && !outdated:
+	case phase == Aborted && !outdated && len(s.Aborted(spec, Cause{Client: "any"}).Promotions()) == len(s.Promotions()):
 		return []Command{CommandStart}
-	case len(spec.Steps) > 0 && (phase == Idle || outdated):
+	case len(spec.Steps) > 0 && (phase == Idle || phase == Aborted || outdated):
 		return []Command{CommandStart, CommandAbort}
 	}
 	return []Command{CommandAbort}
@@ -150,26 +152,50 @@ func (s State) Follow(spec *Spec, by Cause) (State, bool) {
 	return s, false
 }
 
-// Aborted returns the state after an abort. An operator's abort also ends the runs that this edge
-// has not learned of. A decision of the edges, which has no client, ends only the run it judged.
+// Aborted returns the state after an abort. A decision of the edges, which has no client, ends only the
+// run that it judged. An operator's abort also ends the runs that this edge has not learned of, and takes
+// back a complete run if the document selects its subsets.
 func (s State) Aborted(spec *Spec, by Cause) State {
-	abort := Abort{Covers: s.Run.Started, Services: spec.Services}
-	if s.aborted() && !s.Outdated(spec) {
-		abort = *s.Abort
+	next, abort := s, Abort{Covers: s.Run.Started, Knew: s.Run.Started, Services: spec.Services, Automatic: by.Client == ""}
+	if s.covered() {
+		abort.Covers = s.Abort.Covers.Add(1)
+	}
+	if !abort.Automatic {
+		abort.Covers, next.Revoked = later(abort.Covers.Add(1), by.Time), union(s.Revoked, s.revocable(spec))
+	}
+	by.Reason = cmp.Or(by.Reason, "aborted on request")
+	abort.Change = Change{Generation: s.Generation + 1, Action: string(CommandAbort), Phase: Aborted, Cause: by}
+	next.Release, next.Abort = spec.Name, &abort
+	if s.aborted() && !s.Outdated(spec) && len(next.Promotions()) == len(s.Promotions()) {
+		abort.Change = s.Abort.Change // a repetition
 	} else {
-		s.Generation++
-		by.Reason = cmp.Or(by.Reason, "aborted on request")
-		abort.Change = Change{Generation: s.Generation, Action: string(CommandAbort), Phase: Aborted, Cause: by}
-		abort.KeepsBaseline = s.Phase() == Complete && s.Outdated(spec) || s.aborted() && s.Abort.KeepsBaseline
+		next.Generation++
 	}
-	if by.Client != "" {
-		abort.Covers = later(abort.Covers, by.Time)
+	return next
+}
+
+// revocable returns the starts of the runs whose promotions an operator's abort is meant for.
+func (s State) revocable(spec *Spec) (starts []time.Time) {
+	subsets := make(map[int64]map[string]federation.Selector) // of the complete runs
+	for _, p := range s.Run.Promotions {
+		run := p.Started.UnixNano()
+		if subsets[run] == nil {
+			subsets[run] = make(map[string]federation.Selector)
+		}
+		subsets[run][p.Service] = p.Baseline
 	}
-	if s.aborted() {
-		abort.Covers = later(abort.Covers, s.Abort.Covers.Add(1))
+	isKept := func(run time.Time) bool {
+		return subsets[run.UnixNano()] != nil && !SameSubsets(subsets[run.UnixNano()], spec.Services)
 	}
-	s.Release, s.Abort = spec.Name, &abort
-	return s
+	for _, p := range s.Run.Promotions {
+		if !isKept(p.Started) || s.isRevoked(p) {
+			starts = append(starts, p.Started)
+		}
+	}
+	if !s.Run.Started.IsZero() && !isKept(s.Run.Started) { // it may be completing at another edge
+		starts = append(starts, s.Run.Started)
+	}
+	return starts
 }
 
 // Rival returns another release in progress that covers one of the services, or "".

@@ -21,9 +21,12 @@ type Meter struct {
 	errors, slow burstFilter
 
 	// These belong to Flush.
-	report   Report
-	failedAt time.Duration // the last second that Report.Failing has counted
+	report                Report
+	firstError, lastError time.Duration // see Report.Failing
 }
+
+// failingPause ends [Report.Failing].
+const failingPause = 3 * time.Second
 
 type sideCounters struct{ requests, errors, slow atomic.Uint64 }
 
@@ -56,13 +59,17 @@ func (m *Meter) Flush(percent float64, age time.Duration) Report {
 	r := &m.report
 	baseline, canary := m.sides[0].take(), m.sides[1].take()
 	if r.Percent != percent {
-		r.Percent, r.Canary, r.Baseline, r.Failing = percent, Counts{}, Counts{}, 0
+		r.Percent, r.Canary, r.Baseline = percent, Counts{}, Counts{}
 		m.errors.recent, m.slow.recent = [2]float64{}, [2]float64{}
 	}
 	r.Canary, r.Baseline = r.Canary.add(canary), r.Baseline.add(baseline)
-	if second := age.Truncate(time.Second); canary.Errors > 0 && second != m.failedAt {
-		r.Failing, m.failedAt = r.Failing+1, second
+	if age-m.lastError > failingPause || age < m.lastError {
+		m.firstError = age
 	}
+	if canary.Errors > 0 {
+		m.lastError = age
+	}
+	r.Failing = uint64(max(0, m.lastError-m.firstError) / time.Second)
 
 	requests := [2]uint64{baseline.Requests, canary.Requests}
 	errors, slow := m.errors.take(requests, percent), m.slow.take(requests, percent)

@@ -21,7 +21,7 @@ type Report struct {
 	Percent  float64 `json:"percent"`
 	Canary   Counts  `json:"canary"`
 	Baseline Counts  `json:"baseline"`
-	// Failing counts the seconds of that step in which a canary had an error.
+	// Failing is for how many seconds the canaries have had errors without a pause.
 	Failing uint64   `json:"failing,omitempty"`
 	Windows []Window `json:"windows"` // sorted by start
 }

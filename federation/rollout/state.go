@@ -31,7 +31,7 @@ func (p Phase) InProgress() bool { return p == Waiting || p == Running || p == P
 // State is what happened to a release, apart from its document. It is immutable, and its JSON is
 // stored in etcd and sent between edges.
 //
-// Its two parts merge separately. The run changes only by compare-and-swap in etcd. An abort needs
+// Its parts merge separately. The run changes only by compare-and-swap in etcd. An abort needs
 // no agreement: it ends every run that was started before it, whatever that run did meanwhile.
 type State struct {
 	Release string `json:"release"`
@@ -39,6 +39,9 @@ type State struct {
 	Generation uint64 `json:"generation"`
 	Run        Run    `json:"run,omitzero"`
 	Abort      *Abort `json:"abort,omitempty"`
+	// Revoked has the starts of the latest runs that operators have aborted, in order. Their promotions
+	// do not count, even if a later run has taken them over.
+	Revoked []time.Time `json:"revoked,omitempty"`
 }
 
 // Run is the progress of a release since its last start.
@@ -63,8 +66,11 @@ type Abort struct {
 	Covers time.Time `json:"covers"`
 	// Services are the subsets that the document had. Tags reach other subsets again.
 	Services map[string]federation.Selector `json:"services"`
-	// KeepsBaseline is set if the run was complete, and the abort was meant for the next version.
-	KeepsBaseline bool `json:"keeps_baseline,omitempty"`
+	// Knew is the start of the newest run that the aborting edge knew.
+	Knew time.Time `json:"knew"`
+	// Automatic is set for a decision of the edges. It does not undo a completion: it may come from a
+	// zone that was cut off for hours, and the old instances may be gone by then.
+	Automatic bool `json:"automatic,omitempty"`
 }
 
 // Change is one entry of a release's history.
@@ -93,7 +99,8 @@ const (
 	// MaxHistory is how many changes a state keeps.
 	MaxHistory = 40
 	// MaxText is the longest reason or author, in bytes.
-	MaxText = 500
+	MaxText    = 500
+	maxRevoked = 8
 )
 
 // last returns the run's newest change.
@@ -107,7 +114,19 @@ func (r Run) last() Change {
 // Generation returns the generation of the run's newest change.
 func (r Run) Generation() uint64 { return r.last().Generation }
 
-func (s State) aborted() bool { return s.Abort != nil && !s.Abort.Covers.Before(s.Run.Started) }
+func (s State) covered() bool { return s.Abort != nil && !s.Abort.Covers.Before(s.Run.Started) }
+
+func (s State) aborted() bool {
+	return s.covered() && (!s.Abort.Automatic || s.Run.last().Phase != Complete)
+}
+
+// Overruled returns an automatic abort that came too late for a complete release, or nil.
+func (s State) Overruled() *Abort {
+	if s.covered() && !s.aborted() {
+		return s.Abort
+	}
+	return nil
+}
 
 // Latest returns the change that decides phase and percentage.
 func (s State) Latest() Change {
@@ -123,7 +142,7 @@ func (s State) Phase() Phase { return s.Latest().Phase }
 // History returns the latest changes, the oldest first. The caller may modify the result.
 func (s State) History() []Change {
 	history := slices.Clone(s.Run.History)
-	if s.aborted() {
+	if s.aborted() && !slices.ContainsFunc(history, func(c Change) bool { return isSame(c, s.Abort.Change) }) {
 		history = append(history, s.Abort.Change)
 	}
 	return history
@@ -149,6 +168,8 @@ func (s State) Closed(spec *Spec, ready bool) federation.Closure {
 	switch current := !s.Outdated(spec); {
 	case current && s.aborted():
 		return federation.ReleaseAborted
+	case !current && s.Phase().InProgress(): // other edges may still give its tag to many users
+		return federation.ReleaseChanged
 	case spec.Ready != nil && !ready && (!current || s.Latest().Percent == 0):
 		return federation.ReleaseNotReady
 	}
@@ -167,16 +188,27 @@ func (s State) Merge(other State) (merged State, changed bool) {
 	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), breakTie(a.Change, b.Change, a, b)) < 0) {
 		merged.Abort, changed = b, true
 	}
-	return merged, changed || merged.Generation != s.Generation
+	merged.Revoked = union(s.Revoked, other.Revoked)
+	return merged, changed || merged.Generation != s.Generation || !slices.EqualFunc(merged.Revoked, s.Revoked, time.Time.Equal)
 }
 
 // breakTie orders the results of two changes. Mostly they are the same change, whose edge and time in
 // nanoseconds identify it. Comparing the results would then make each merge slow.
 func breakTie(a, b Change, resultA, resultB any) int {
-	if a.Edge != "" && a.Edge == b.Edge && a.Time.Equal(b.Time) && a.Generation == b.Generation {
+	if a.Edge != "" && isSame(a, b) {
 		return 0
 	}
 	return compareJSON(resultA, resultB)
+}
+
+func isSame(a, b Change) bool {
+	return a.Generation == b.Generation && a.Action == b.Action && a.Edge == b.Edge && a.Time.Equal(b.Time)
+}
+
+// union returns the latest times of two lists, in order.
+func union(a, b []time.Time) []time.Time {
+	all := slices.CompactFunc(slices.SortedFunc(slices.Values(slices.Concat(a, b)), time.Time.Compare), time.Time.Equal)
+	return all[max(0, len(all)-maxRevoked):]
 }
 
 // compareJSON orders any two values, so that all edges choose the same one.
@@ -190,9 +222,9 @@ func compareJSON(a, b any) int {
 // grow with now, so an operator can always continue above a forged value.
 func (s State) Validate(now time.Time) error {
 	limit, history := now.AddDate(10, 0, 0), s.Run.History
-	times := []time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}
+	times := append([]time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}, s.Revoked...)
 	if s.Abort != nil {
-		history, times = append(slices.Clip(history), s.Abort.Change), append(times, s.Abort.Covers)
+		history, times = append(slices.Clip(history), s.Abort.Change), append(times, s.Abort.Covers, s.Abort.Knew)
 	}
 	for _, p := range s.Run.Promotions {
 		times = append(times, p.Time)
@@ -210,7 +242,7 @@ func (s State) Validate(now time.Time) error {
 	switch last := s.Run.last(); {
 	case !federation.ValidName(s.Release):
 		return fmt.Errorf("%s is not the name of a release", federation.Quote(s.Release))
-	case last.Phase == Aborted || last.Phase == Running && last.Percent == 0:
+	case last.Phase == Aborted && !s.covered() || last.Phase == Running && last.Percent == 0:
 		return fmt.Errorf("a run cannot be %s at %g%%", last.Phase, last.Percent)
 	case len(history) == 0 || len(s.Run.History) > MaxHistory:
 		return fmt.Errorf("%d changes, allowed 1 to %d", len(history), MaxHistory)

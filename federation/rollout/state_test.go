@@ -98,14 +98,16 @@ func TestAbortWins(t *testing.T) {
 		aborted, elsewhere State
 		want               Phase
 	}{
-		"over later steps":                     {known.Aborted(spec, edgesAt(5)), known.Advance(10, Baselines{}, edgesAt(9)).Advance(50, Baselines{}, edgesAt(10)), Aborted},
-		"over a completion":                    {known.Aborted(spec, operatorAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
-		"over a restart for a new document":    {known.Aborted(spec, operatorAt(5)), restarted, Aborted},
-		"at an edge that knows no run":         {State{}.Aborted(spec, operatorAt(5)), known, Aborted},
-		"at an edge that knows an older run":   {known.Aborted(spec, operatorAt(5)), secondRun, Aborted},
-		"at an edge whose clock is behind":     {known.Aborted(spec, operatorAt(-3600)), known, Aborted},
-		"but not the analysis of an older run": {known.Aborted(spec, edgesAt(5)), secondRun, Running},
-		"and not over a later start":           {known.Aborted(spec, operatorAt(3600)), known.Aborted(spec, operatorAt(3600)).Start(spec, operatorAt(6)), Waiting},
+		"unless the edges have decided it, and the release is complete": {known.Aborted(spec, edgesAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Complete},
+		"over the completion of an unknown run":                         {State{}.Aborted(spec, operatorAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
+		"over later steps":                                              {known.Aborted(spec, edgesAt(5)), known.Advance(10, Baselines{}, edgesAt(9)).Advance(50, Baselines{}, edgesAt(10)), Aborted},
+		"over a completion":                                             {known.Aborted(spec, operatorAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
+		"over a restart for a new document":                             {known.Aborted(spec, operatorAt(5)), restarted, Aborted},
+		"at an edge that knows no run":                                  {State{}.Aborted(spec, operatorAt(5)), known, Aborted},
+		"at an edge that knows an older run":                            {known.Aborted(spec, operatorAt(5)), secondRun, Aborted},
+		"at an edge whose clock is behind":                              {known.Aborted(spec, operatorAt(-3600)), known, Aborted},
+		"but not the analysis of an older run":                          {known.Aborted(spec, edgesAt(5)), secondRun, Running},
+		"and not over a later start":                                    {known.Aborted(spec, operatorAt(3600)), known.Aborted(spec, operatorAt(3600)).Start(spec, operatorAt(6)), Waiting},
 	} {
 		s := merged(c.elsewhere, c.aborted)
 		if s.Phase() != c.want || c.want == Aborted && (s.Percent(spec) != 0 || s.Closed(spec, true) != federation.ReleaseAborted || baselinesOf("v1", s).Of("users").Version != "v1") {
@@ -121,7 +123,7 @@ func TestAbortWins(t *testing.T) {
 func TestNewDocument(t *testing.T) {
 	v2, v3 := releaseOf("r", "v2"), releaseOf("r", "v3")
 	s := runningAt(v2, 50)
-	if s.Percent(v3) != 0 || s.Percent(v2) != 50 {
+	if s.Percent(v3) != 0 || s.Closed(v3, true) != federation.ReleaseChanged || s.Percent(v2) != 50 {
 		t.Errorf("the new version has %g%%, the old one %g%%", s.Percent(v3), s.Percent(v2))
 	}
 	if next, changed := s.Follow(v3, edgesAt(5)); !changed || next.Phase() != Waiting || next.Outdated(v3) || !next.Run.Measured.After(s.Run.Measured) {
@@ -170,17 +172,19 @@ func TestBaselines(t *testing.T) {
 		got  Baselines
 		want string
 	}{
-		"in progress":                     {baselinesOf("v1", runningAt(a, 50)), "v1"},
-		"complete":                        {baselinesOf("v1", first), "v2"},
-		"the document names a third":      {baselinesOf("v9", first), "v9"},
-		"aborted":                         {baselinesOf("v1", first.Aborted(a, operatorAt(5))), "v1"},
-		"aborted, and started again":      {baselinesOf("v1", first.Aborted(a, operatorAt(5)).Start(a, operatorAt(6))), "v1"},
-		"two releases":                    {baselinesOf("v1", first, second), "v3"},
-		"the document names the first":    {baselinesOf("v2", first, second), "v3"},
-		"the second is aborted":           {baselinesOf("v1", first, second.Aborted(b, operatorAt(5))), "v2"},
-		"the next version is aborted":     {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6))), "v2"},
-		"it is aborted before its start":  {baselinesOf("v1", first.Aborted(next, operatorAt(6))), "v2"},
-		"the document has named it since": {baselinesOf("v1", settled), "v1"},
+		"in progress":                           {baselinesOf("v1", runningAt(a, 50)), "v1"},
+		"complete":                              {baselinesOf("v1", first), "v2"},
+		"the document names a third":            {baselinesOf("v9", first), "v9"},
+		"aborted":                               {baselinesOf("v1", first.Aborted(a, operatorAt(5))), "v1"},
+		"aborted, and started again":            {baselinesOf("v1", first.Aborted(a, operatorAt(5)).Start(a, operatorAt(6))), "v1"},
+		"two releases":                          {baselinesOf("v1", first, second), "v3"},
+		"the document names the first":          {baselinesOf("v2", first, second), "v3"},
+		"the second is aborted":                 {baselinesOf("v1", first, second.Aborted(b, operatorAt(5))), "v2"},
+		"the next version is aborted":           {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6))), "v2"},
+		"it is aborted before its start":        {baselinesOf("v1", first.Aborted(next, operatorAt(6))), "v2"},
+		"then the complete one is aborted too":  {baselinesOf("v1", first.Aborted(next, operatorAt(6)).Aborted(a, operatorAt(7))), "v1"},
+		"an abort arrives after the next start": {baselinesOf("v1", merged(first.Start(next, operatorAt(9)), first.Aborted(a, operatorAt(5)))), "v1"},
+		"the document has named it since":       {baselinesOf("v1", settled), "v1"},
 	} {
 		routing := federation.ReleaseStates{Promotions: c.got.Unsettled()}.Baseline(&federation.Service{Name: "users", Baseline: new(c.got.declared["users"])})
 		if got := c.got.Of("users").Version; got != c.want || routing.Version != c.want {
@@ -189,6 +193,10 @@ func TestBaselines(t *testing.T) {
 	}
 	if _, changed := first.Settle(baselinesOf("v1", first), edgesAt(5)); changed || first.Expired(noon.AddDate(1, 0, 0)) || !settled.Expired(noon.AddDate(1, 0, 0)) {
 		t.Error("a promotion must stay for as long as the document names the old baseline")
+	}
+	aborted := first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6))
+	if s, changed := aborted.Settle(baselinesOf("v2", aborted), edgesAt(7)); !changed || s.Phase() != Aborted || s.Validate(noon) != nil || len(s.History()) != 5 {
+		t.Errorf("an aborted release must settle the promotion of an earlier run: %+v", s)
 	}
 	now := baselinesOf("v2", settled)
 	if now.Regression("users", baselinesOf("v1", settled)) == nil || now.Regression("users", baselinesOf("v3", settled)) != nil ||

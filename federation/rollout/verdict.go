@@ -53,8 +53,8 @@ func Judge(spec *Spec, reports Reports, percent float64) (verdicts []Verdict) {
 
 // The test counts few users little, because they may have trouble of their own. But they may also be
 // the whole cohort, as when all clients share an address. So the step's plain rates count too. If the
-// canaries' exceed what is tolerated by a margin, the step does not end. With plainMargin, and errors in
-// plainSeconds different seconds, the release is aborted.
+// canaries' exceed what is tolerated by a margin, the step does not end. With plainMargin, and errors for
+// plainSeconds without a pause, the release is aborted.
 const (
 	errorsMargin, slowMargin, plainMargin = 0.01, 0.05, 0.1
 	plainSeconds                          = 30

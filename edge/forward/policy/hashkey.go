@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 )
 
@@ -44,9 +45,17 @@ func cookie(header *exchange.Fields, name string) string {
 		if field.ID != exchange.FieldCookie {
 			continue
 		}
-		for pair := range strings.SplitSeq(field.Value, ";") {
-			if found, value, ok := strings.Cut(pair, "="); ok && strings.Trim(found, " \t") == name {
-				return strings.TrimRight(value, " \t")
+		for rest := field.Value; rest != ""; {
+			pair := rest
+			if end := strings.IndexByte(rest, ';'); end >= 0 {
+				pair, rest = rest[:end], rest[end+1:]
+			} else {
+				rest = ""
+			}
+			if after, ok := strings.CutPrefix(codec.TrimSpace(pair), name); ok {
+				if value, ok := strings.CutPrefix(codec.TrimSpace(after), "="); ok {
+					return value
+				}
 			}
 		}
 	}
