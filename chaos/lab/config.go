@@ -118,6 +118,21 @@ spec:
   services:
     user-service: { version: v2-beta }
   fallback: permissive
+{{- if .Gradual}}
+  users:
+    sticky_by: [{ header: x-user }, { client_ip: true }]
+  steps: [{ percent: 10, for: 6s }, { percent: 25, for: 6s }, { percent: 50, for: 6s }, { percent: 100 }]
+---
+apiVersion: grayfed/v1
+kind: Release
+metadata: { name: v3-bad }
+spec:
+  services:
+    user-service: { version: v3-bad }
+  users:
+    sticky_by: [{ header: x-user }, { client_ip: true }]
+  steps: [{ percent: 5, for: 30s }, { percent: 50, for: 30s }, { percent: 100 }]
+{{- end}}
 {{- if .Strict}}
 ---
 apiVersion: grayfed/v1
@@ -179,6 +194,7 @@ func (l *Lab) writeConfig() error {
 			"Data": l.at(z.Name, z.Data), "Admin": l.at(z.Name, z.Admin), "Gossip": l.at(z.Name, z.Gossip),
 			"Etcd": l.etcdClients(n), "Peers": peers, "Strict": !l.opts.OneRelease,
 			"DNS": l.at(z.Name, z.DNS), "Domain": Domain, "Standby": l.standby(z), "SecretsKey": secretsKey,
+			"Gradual": l.opts.Gradual,
 		}
 		if l.opts.Namespaces {
 			values["Secured"] = map[string]string{

@@ -63,6 +63,9 @@ type Options struct {
 	// OneRelease omits StrictTag. Drills need two releases of the same instances, but edges
 	// warn about that, which would confuse in a demo.
 	OneRelease bool
+	// Gradual gives SampleTag steps, and adds the release BadTag with one instance in the second zone.
+	// While a release is in progress, simulated users send requests. It is for loopback.
+	Gradual bool
 	// DocumentsInEtcd has the edges read their documents from etcd instead of files. The lab applies
 	// the sample documents, unless DataDir has documents from an earlier run.
 	DocumentsInEtcd bool
@@ -94,6 +97,11 @@ func (o *Options) validate() error {
 	}
 	if o.Replicas < 1 || o.Replicas > 10 {
 		return fmt.Errorf("a lab has %d instances of each version, allowed 1 to 10", o.Replicas)
+	}
+	if o.Gradual {
+		o.Zones = slices.Clone(o.Zones)
+		z := &o.Zones[min(1, len(o.Zones)-1)]
+		z.Versions = append(slices.Clip(z.Versions), BadTag)
 	}
 	if o.Namespaces {
 		if most := slotNodes - 1 - len(witnesses()); len(o.Zones) > most {
@@ -193,6 +201,13 @@ func (l *Lab) Run(ctx context.Context) (err error) {
 			return nil // interrupted while starting
 		}
 		return err
+	}
+	if l.opts.Gradual {
+		var users sync.WaitGroup
+		defer users.Wait()
+		visiting, stop := context.WithCancel(ctx)
+		defer stop()
+		users.Go(func() { l.simulateUsers(visiting) })
 	}
 	if l.opts.Ready != nil {
 		l.opts.Ready(l)

@@ -109,6 +109,9 @@ func (l *Lab) configureInstance(p *part) {
 		"dev-instance", "--service", sampleService, "--zone", z.Name, "--region", z.Region, "--version", p.version,
 		"--id", p.id, "--listen", l.at(p.node, 0), "--address-file", p.addressFile, "--edges", strings.Join(edges, ","),
 	}
+	if l.opts.Gradual && p.version == BadTag {
+		p.args = append(p.args, "--bug-percent", fmt.Sprint(BadPercent))
+	}
 	if l.opts.Namespaces {
 		p.args = append(p.args, "--token-file", l.secretFile("token"), "--ca-file", l.secretFile("ca.crt"))
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/api"
@@ -45,6 +46,12 @@ func (l *Lab) serving(ctx context.Context, z Zone, client *api.Client) error {
 	}
 	if l.userDocuments { // they may send the sample requests anywhere
 		return nil
+	}
+	if l.opts.Gradual { // so may a release that an earlier run has started
+		list, err := client.Releases(ctx)
+		if err != nil || slices.ContainsFunc(list.Releases, func(r api.Release) bool { return r.Status.Generation > 0 }) {
+			return err
+		}
 	}
 	return cmp.Or(l.checkVersion(ctx, z.Name, ""), l.checkVersion(ctx, z.Name, SampleTag))
 }

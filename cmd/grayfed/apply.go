@@ -28,12 +28,20 @@ all edges go back to the previous generation. The edges need documents: etcd in 
 With --zone, one zone runs the change first. If its errors or latency get worse than before and
 than in the other zones, the change is reverted. The edges finish a trial by themselves.
 
+Some valid changes hurt unless they are meant. The plan lists them as risks. In a terminal, a yes
+accepts them. Otherwise, and with --yes, --accept must name each kind:
+
+  older-baseline   a Service document brings back a baseline that a release has replaced
+  no-instances     a release with steps selects none of a service's instances
+  moved-users      a release in progress identifies users differently, so some change sides
+
 In a Git checkout without local changes to the files, the history records the last commit.
 
 ` + changeExitCodes,
 		Example: `  grayfed apply -f documents/ --prune
   grayfed apply -f orders.yaml --workspace shop -m 'raise the timeout of orders'
   grayfed apply -f documents/ --zone az1 --for 2m
+  grayfed apply -f documents/ --yes --accept no-instances
   grayfed apply -f documents/ --dry-run -o sarif`,
 	}
 	c.registerFiles(command)
@@ -41,6 +49,8 @@ In a Git checkout without local changes to the files, the history records the la
 	command.Flags().BoolVar(&c.KeepOnTimeout, "keep-on-timeout", false, "keep the change even if some edges do not confirm it in time")
 	command.Flags().StringVar(&c.Commit, "commit", "", "Git commit of the files (default: the last one of their checkout)")
 	command.Flags().StringVar(&c.commitTime, "commit-time", "", "time of that commit, in RFC 3339")
+	command.Flags().Var((*riskKinds)(&c.Accept), "accept", "kind of risk to accept; may be repeated")
+	completeWords(command, "accept", knownRisks()...)
 	complete(command, "commit", cobra.NoFileCompletions)
 	complete(command, "commit-time", cobra.NoFileCompletions)
 	return c.attachTo(command)

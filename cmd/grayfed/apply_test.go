@@ -34,6 +34,8 @@ func TestChanges(t *testing.T) {
 		{"git", testGitOrigin},
 		{"rollback", testRollback},
 		{"secrets", testSecrets},
+		{"risks", testRisks},
+		{"releases", testReleases},
 		{"outage", testEtcdOutage}, // last, because it ends the federation
 	} {
 		t.Run(c.name, func(t *testing.T) { c.test(t, newOperator(t, d, c.name)) })

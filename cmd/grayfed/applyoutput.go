@@ -23,6 +23,8 @@ type changeReport struct {
 	Problems []config.Problem `json:"problems"`
 	Plan     *api.Plan        `json:"plan,omitempty"`
 	Progress *api.Progress    `json:"progress,omitempty"`
+	// Risks are those that --accept must name, if the change was refused for them.
+	Risks []api.Risk `json:"risks,omitempty"`
 	// Conflict is the other change, with exit code 5.
 	Conflict *federation.Generation `json:"conflict,omitempty"`
 }
@@ -43,7 +45,7 @@ func exitCodeOf(err error) int {
 		return exitOK
 	case unreachable, answered && problem.Status > http.StatusInternalServerError:
 		return exitUnavailable
-	case answered && (problem.Type == api.ProblemChanged || problem.Type == api.ProblemConflict):
+	case answered && (problem.Type == api.ProblemChanged || problem.Type == api.ProblemConflict || problem.Type == api.ProblemReleaseState):
 		return exitConflict
 	}
 	return exitFailure
@@ -56,6 +58,8 @@ func plainError(err error) error {
 	switch {
 	case !ok || problem.Type == api.ProblemBlank || problem.Type == api.ProblemToken:
 		return err
+	case problem.Type == api.ProblemRisk:
+		return riskError(problem.Risks)
 	case problem.Problems != nil:
 		return config.Problems(configProblems(problem.Problems))
 	case problem.Errors != nil:
@@ -73,7 +77,7 @@ func plainError(err error) error {
 func (c *change) finish(command *cobra.Command, outcome *api.Outcome, err error) error {
 	report := changeReport{ExitCode: exitCodeOf(err), Problems: []config.Problem{}}
 	if problem, ok := errors.AsType[*api.Problem](err); ok {
-		report.Conflict = problem.Generation
+		report.Conflict, report.Risks = problem.Generation, problem.Risks
 	}
 	if outcome == nil { // later errors say what has become of the change
 		err = plainError(err)
@@ -92,13 +96,14 @@ func (c *change) finish(command *cobra.Command, outcome *api.Outcome, err error)
 			report.Plan.Warnings = append(report.Plan.Warnings, api.FileProblem(w))
 		}
 		warnings, notes = configProblems(report.Plan.Warnings), planNotes(report.Plan)
+		warnings = append(warnings, collect(report.Plan.Risks, riskProblem)...)
 		if c.exitCode && len(outcome.Plan.Differences) > 0 {
 			report.ExitCode = exitDiffers
 		}
 	}
 	var unprinted error
 	if c.as == asSARIF {
-		unprinted = writeSARIF(command.OutOrStdout(), asProblems(err), warnings, notes)
+		unprinted = writeSARIF(command.OutOrStdout(), asProblems(err), append(warnings, collect(report.Risks, riskProblem)...), notes)
 	} else {
 		unprinted = c.as.print(command, report, "")
 	}
@@ -178,7 +183,10 @@ func planText(plan *api.Plan, warnings []config.Problem) string {
 	for _, warning := range slices.Concat(warnings, configProblems(plan.Warnings)) {
 		fmt.Fprintln(&text, "warning:", warning)
 	}
-	return text.String()
+	if len(plan.Risks) > 0 {
+		fmt.Fprintf(&text, "\n%s\n", risksText(plan.Risks))
+	}
+	return printableLines(text.String())
 }
 
 func andMore(text string, more int) string {

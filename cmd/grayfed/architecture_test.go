@@ -73,8 +73,8 @@ var mayImport = map[string][]string{
 	"chaos/lab/freeport":  {},
 	"chaos/lab/etcd":      {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"chaos/lab/sample":    {"edge/api", "edge/api/registrar", "federation"},
-	"cmd/grayfed":         {"edge", "edge/api", "edge/api/registrar", "federation", "federation/wait", "edge/config", "chaos", "chaos/*", "chaos/lab/*", "github.com/coreos/go-systemd/v22/daemon", "github.com/spf13/cobra", "go.yaml.in/yaml/v3", "golang.org/x/sys/unix"},
 	"cmd/peerbench":       {"chaos/lab/freeport", "edge/api", "federation", "federation/rollout", "github.com/prometheus/procfs", "go.etcd.io/etcd/client/v3", "go.uber.org/zap", "golang.org/x/sync/errgroup", "golang.org/x/sys/unix"},
+	"cmd/grayfed":         {"cmd/grayfed/releaseview", "federation/rollout", "edge", "edge/api", "edge/api/registrar", "federation", "federation/wait", "edge/config", "chaos", "chaos/*", "chaos/lab/*", "github.com/coreos/go-systemd/v22/daemon", "github.com/spf13/cobra", "go.yaml.in/yaml/v3", "golang.org/x/sys/unix"},
 	"deploy/container":    {"github.com/google/go-containerregistry/pkg", "golang.org/x/crypto/x509roots/fallback/bundle"},
 	"deploy/systemd":      {}, // a test of the unit
 	"deploy/loadbalancer": {}, // a test of the files there
@@ -92,6 +92,8 @@ var mayImport = map[string][]string{
 	"federation/members":  {"federation"},
 	// The check of an edge's views against those of its siblings.
 	"federation/consistency": {"federation", "federation/wait"},
+	// The status of a release, for people.
+	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
 	// Real agents for the tests of others.
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"failover/consul/consultest": {"github.com/hashicorp/consul/api"},

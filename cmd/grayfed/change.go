@@ -53,9 +53,14 @@ func (c *change) run(command *cobra.Command, client *api.Client) (*api.Outcome, 
 		if c.dryRun || len(outcome.Plan.Differences) == 0 && c.action == api.ActionApply {
 			return outcome, nil
 		}
-		if !confirm(command) {
+		question, risks := "Make this change", c.unaccepted(outcome.Plan.Risks)
+		if risks != nil {
+			question += ", and accept the risk of " + strings.ReplaceAll(risks.String(), ",", " and ")
+		}
+		if !confirm(command, question) {
 			return outcome, errors.New("cancelled, nothing was changed")
 		}
+		c.Accept = append(c.Accept, risks...)
 		c.IfGeneration = &outcome.Plan.Generation
 	}
 	began := time.Now()
@@ -174,8 +179,8 @@ func isTerminal(in any) bool {
 	return err == nil
 }
 
-func confirm(command *cobra.Command) bool {
-	_, _ = fmt.Fprint(command.ErrOrStderr(), "\nMake this change? [y/N] ")
+func confirm(command *cobra.Command, question string) bool {
+	_, _ = fmt.Fprintf(command.ErrOrStderr(), "\n%s? [y/N] ", printableLines(question))
 	answer := make(chan string, 1)
 	go func() { // it ends with the process if Ctrl-C comes first
 		line, _ := bufio.NewReader(command.InOrStdin()).ReadString('\n')

@@ -36,6 +36,10 @@ in each, an etcd, and a sample user-service with version v1 in every zone and
 v2-beta in az1 and az2. Each is a separate process: kill -9 any of them and watch
 the others take over. Ctrl-C stops everything.
 
+grayfed release start takes v2-beta to all users in steps. It aborts v3-bad, whose
+instance in az2 fails some requests. While a release is in progress, simulated
+users send requests. With --namespaces, there are no steps and no v3-bad.
+
 The documents are in etcd, and grayfed apply changes them. If --data-dir is used
 again, they stay as they were. With --documents folder, the edges read
 documents.yaml in the data folder instead, which each start writes again.`,
@@ -69,7 +73,8 @@ documents.yaml in the data folder instead, which each start writes again.`,
 			if opts.Namespaces {
 				opts.Replicas, opts.Ready = replicas, func(l *lab.Lab) { printLab(opts.Output, l, documentsTour(&opts, l)) }
 			} else {
-				opts.OneRelease, opts.Ready = true, func(l *lab.Lab) { printTour(opts.Output, opts.Zones, documentsTour(&opts, l)) }
+				opts.OneRelease, opts.Gradual = true, true
+				opts.Ready = func(l *lab.Lab) { printTour(opts.Output, opts.Zones, releasesTour(&opts, l)+documentsTour(&opts, l)) }
 			}
 			return runLab(cmd.Context(), opts, runFor)
 		},
@@ -123,6 +128,23 @@ func runLab(ctx context.Context, opts lab.Options, runFor time.Duration) error {
 	return federation.Run(ctx)
 }
 
+// edgesSetting returns the variable that names all edges, so that commands survive the death of one.
+func edgesSetting(opts *lab.Options, l *lab.Lab) string {
+	return edgeEnv + "=" + strings.Join(collect(opts.Zones, func(z lab.Zone) string { return l.Edge(z.Name).Admin }), ",")
+}
+
+// releasesTour returns the part of a tour that starts releases.
+func releasesTour(opts *lab.Options, l *lab.Lab) string {
+	return fmt.Sprintf(`Release a version step by step. While a release is in progress, simulated users send about
+%d requests per second. v3-bad answers %d%% of its requests with status 500.
+
+  export %s
+  %[4]s release start v2-beta --watch   # from 0 to 100%% of users
+  %[4]s release start v3-bad --watch    # the edges take it back
+
+`, lab.UserRate, lab.BadPercent, edgesSetting(opts, l), shellWord(opts.Binary))
+}
+
 // documentsTour returns the part of a tour that changes documents. Its commands name the program
 // by its path, since it may not be on PATH.
 func documentsTour(opts *lab.Options, l *lab.Lab) string {
@@ -130,7 +152,7 @@ func documentsTour(opts *lab.Options, l *lab.Lab) string {
 	if !opts.DocumentsInEtcd {
 		return fmt.Sprintf("The edge of %s reloads %s when it changes.\n", zone, l.Documents(zone))
 	}
-	environment := edgeEnv + "=" + l.Edge(zone).Admin
+	environment := edgesSetting(opts, l)
 	if caFile, tokenFile := l.Credentials(); caFile != "" {
 		environment += fmt.Sprintf(" %s=%s %s=%s", caFileEnv, shellWord(caFile), tokenFileEnv, shellWord(tokenFile))
 	}
@@ -138,7 +160,7 @@ func documentsTour(opts *lab.Options, l *lab.Lab) string {
 
   export %s
   %[2]s get documents -o yaml | sed 's/fallback: permissive/paused: true/' | %[2]s apply -f - -m 'pause v2-beta'
-  curl -s -H 'x-release-tag: v2-beta' %[3]s/api/v1/users/42   # v1 now
+  curl -s -H 'x-release-tag: v2-beta' %[3]s/api/v1/users/42   # the baseline now
   %[2]s history
   %[2]s rollback --yes
 `, environment, shellWord(opts.Binary), l.Edge(zone).Data)

@@ -248,7 +248,7 @@ func TestDevIsSteered(t *testing.T) {
 		return nil
 	})
 	has(all, "az1-edge az1 east alive", "az2-edge* az2 east alive", "az3-edge az3 south alive")
-	has(to(2, "get", "services"), "user-service 5 v1:3 v2-beta:2 az1:2 az2:2 az3:1 version=v1")
+	has(to(2, "get", "services"), "user-service 6 v1:3 v2-beta:2 v3-bad:1 az1:2 az2:3 az3:1 version=v1")
 	has(to(0, "get", "instances", "user-service"), "az1-v1 v1 az1 usable", "az2-v2-beta v2-beta az2 usable")
 	has(to(0, "get", "releases"), "v2-beta permissive user-service version=v2-beta")
 	has(to(0, "get", "routes"), "api-v1-users /api/v1/users/** GET,POST user-service")
@@ -290,7 +290,7 @@ func TestDevEdgeDies(t *testing.T) {
 	eventually(t, "az1's instances move to another owner", func() error {
 		list.Instances = nil
 		d.get(1, "/v1/services/user-service/instances", &list)
-		if len(list.Instances) != 5 {
+		if len(list.Instances) != 6 {
 			t.Fatalf("the death of an edge lost instances: %+v", list.Instances)
 		}
 		for _, i := range list.Instances {
@@ -343,7 +343,7 @@ func TestDevDrills(t *testing.T) {
 		}
 		var list struct{ Instances []struct{ ID string } }
 		d.get(0, "/v1/services/user-service/instances", &list)
-		if len(list.Instances) != 4 {
+		if len(list.Instances) != 5 {
 			return fmt.Errorf("instances are %+v", list.Instances)
 		}
 		return nil

@@ -50,6 +50,7 @@ func newDevInstanceCommand() *cobra.Command {
 	flags.StringVar(&opts.AddressFile, "address-file", "", "file to write the address to once it listens")
 	flags.StringVar(&opts.TokenFile, "token-file", "", "file with the token for the edges")
 	flags.StringVar(&opts.CAFile, "ca-file", "", "CA certificate of the edges' APIs")
+	flags.IntVar(&opts.BugPercent, "bug-percent", 0, "share of requests to answer with status 500")
 	flags.StringSliceVar(&opts.Edges, "edges", nil, "HTTP APIs of the edges, the nearest first")
 	return command
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 var theFederation = api.Federation{
@@ -52,10 +53,10 @@ var theReleases = api.Releases{Revision: 42, Releases: []api.Release{
 	{Name: "v2-beta", Fallback: federation.Permissive, Services: map[string]api.Canaries{
 		"user-service": {Selector: federation.Selector{Version: "v2-beta"}, Instances: 2, Usable: 1, Zones: map[string]int{"az1": 0, "az2": 1}},
 		"order":        {Selector: federation.Selector{Tags: map[string]string{"track": "canary"}}, Zones: map[string]int{}},
-	}},
+	}, Steps: []rollout.Step{{Percent: 0.5}, {Percent: 100}}, Status: api.ReleaseStatus{Phase: rollout.Running, Percent: 0.5, Step: 1}},
 	{Name: "v3", Fallback: federation.Strict, Paused: true, Services: map[string]api.Canaries{
 		"user-service": {Selector: federation.Selector{Version: "v3"}, Zones: map[string]int{}},
-	}},
+	}, Status: api.ReleaseStatus{Phase: rollout.Idle}},
 }}
 
 var theRoutes = api.Routes{Config: "878f63c87b3700886194d774e296796a", Routes: []api.Route{
@@ -91,6 +92,7 @@ var theEvents = api.Events{Events: []api.Event{
 	{ID: "a-2", Type: api.EventInstanceEjected, Time: time.Date(2026, 1, 2, 3, 4, 6, 0, time.UTC), Service: "user-service", Instance: "az1-v1", Detail: "GET /healthz: 404"},
 	{ID: "a-3", Type: api.EventEdge, Time: time.Date(2026, 1, 2, 3, 4, 7, 0, time.UTC), Edge: "az2-edge", Zone: "az2", Status: "dead"},
 	{ID: "a-4", Type: api.EventZoneDemoted, Time: time.Date(2026, 1, 2, 3, 4, 7, 0, time.UTC), Zone: "az2"},
+	{ID: "a-5", Type: api.EventReleaseChanged, Time: time.Date(2026, 1, 2, 3, 4, 8, 0, time.UTC), Release: "v2-beta", Generation: 3, Author: "ann", Status: "paused", Detail: "10%: until\x1b[2J\u009b noon"},
 }}
 
 var theFailover = api.Failover{

@@ -26,7 +26,7 @@ func serveGRPC(l net.Listener) {
 
 // TestGRPCExample runs what the documentation says of a gRPC service, with other ports.
 func TestGRPCExample(t *testing.T) {
-	const guide = "../../README.md"
+	const guide = "../../edge/README.md"
 	text, err := os.ReadFile(guide)
 	if err != nil {
 		t.Fatal(err)

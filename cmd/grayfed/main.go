@@ -1,5 +1,5 @@
 // Command grayfed runs an edge, registers and drains instances, changes the documents of a
-// federation, shows what an edge knows, and runs failover drills.
+// federation, steers releases, shows what an edge knows, and runs failover drills.
 package main
 
 import (
@@ -25,7 +25,7 @@ const (
 	exitOK      = 0
 	exitFailure = 1
 	exitUsage   = 2
-	// These are for the commands that change or compare documents.
+	// These are for the commands that change or compare documents, and for those of releases.
 	exitDiffers     = 4
 	exitConflict    = 5
 	exitReverted    = 6
@@ -64,7 +64,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		_, _ = fmt.Fprintln(stderr, err)
 		return code
 	}
-	_, _ = fmt.Fprintln(stderr, "grayfed: "+strings.TrimSpace(err.Error()))
+	_, _ = fmt.Fprintln(stderr, "grayfed: "+printableLines(strings.TrimSpace(err.Error())))
 	if !begun {
 		return exitUsage
 	}
@@ -83,7 +83,8 @@ GRAYFED_EDGE, GRAYFED_TOKEN_FILE, GRAYFED_CA_FILE and GRAYFED_WORKSPACE are the 
 --edge, --token-file, --ca-file and --workspace.
 
 Exit codes: 0 success, 1 failure, 2 invalid flags or arguments, 3 a drill could not be
-completed, 4 to 7 see grayfed apply --help. register exits with the code of its program.`,
+completed, 4 to 7 see grayfed apply --help and grayfed release --help.
+register exits with the code of its program.`,
 		Version:       version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -95,7 +96,7 @@ completed, 4 to 7 see grayfed apply --help. register exits with the code of its 
 		newDevCommand(), newDevEtcdCommand(), newDevInstanceCommand(),
 		newEdgeCommand(), newRegisterCommand(),
 		newGetCommand(), newHistoryCommand(), newExplainCommand(), newDrainCommand(), newUndrainCommand(), newWeightCommand(),
-		newApplyCommand(), newDiffCommand(), newRollbackCommand(), newResolveCommand(), newSecretCommand(),
+		newApplyCommand(), newDiffCommand(), newRollbackCommand(), newResolveCommand(), newSecretCommand(), newReleaseCommand(),
 		newValidateCommand(), newSchemaCommand(), newHealthcheckCommand(), newDrillCommand(), newVersionCommand(),
 	)
 	return root

@@ -1,16 +1,20 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/grayfed/grayfed/cmd/grayfed/releaseview"
 )
 
 // format is the value of -o. The zero value is the table.
@@ -48,10 +52,7 @@ func (f *format) register(command *cobra.Command) {
 func (f *format) write(out io.Writer, value any, table func(io.Writer) error) error {
 	switch *f {
 	case asJSON:
-		encoder := json.NewEncoder(out)
-		encoder.SetEscapeHTML(false)
-		encoder.SetIndent("", "  ")
-		return encoder.Encode(value)
+		return writeJSON(out, value, "  ")
 	case asYAML:
 		return writeYAML(out, value)
 	default:
@@ -67,11 +68,34 @@ func (f *format) print(cmd *cobra.Command, value any, table string) error {
 	})
 }
 
+// unescapedControls matches the control characters that package json leaves as they are.
+var unescapedControls = regexp.MustCompile(`[\x7f-\x9f]`)
+
+// writeJSON prints a value, on one line if indent is "".
+func writeJSON(out io.Writer, value any, indent string) error {
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	encoder.SetIndent("", indent)
+	if err := encoder.Encode(value); err != nil {
+		return err
+	}
+	_, err := io.WriteString(out, unescapedControls.ReplaceAllStringFunc(text.String(), func(control string) string {
+		return fmt.Sprintf(`\u%04x`, []rune(control)[0])
+	}))
+	return err
+}
+
+// printableLines removes the control characters from a text, except for its line breaks.
+func printableLines(text string) string {
+	return strings.Join(collect(strings.Split(text, "\n"), releaseview.Printable), "\n")
+}
+
 // writeYAML encodes a value as JSON, which is YAML in flow style, and prints that in block style.
 func writeYAML(out io.Writer, value any) error {
-	text, err := json.Marshal(value)
+	var text bytes.Buffer
 	var node yaml.Node
-	if err := cmp.Or(err, yaml.Unmarshal(text, &node)); err != nil {
+	if err := cmp.Or(writeJSON(&text, value, ""), yaml.Unmarshal(text.Bytes(), &node)); err != nil {
 		return fmt.Errorf("print as YAML: %w", err)
 	}
 	blockStyle(&node)
@@ -99,7 +123,7 @@ func formatTable(head []string, rows [][]string, ifEmpty string) string {
 	columns := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, row := range append([][]string{head}, rows...) {
 		for i := range row {
-			row[i] = cmp.Or(row[i], "-")
+			row[i] = cmp.Or(releaseview.Printable(row[i]), "-")
 		}
 		fmt.Fprintln(columns, strings.Join(row, "\t"))
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grayfed/grayfed/cmd/grayfed/releaseview"
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -178,6 +179,9 @@ func eventsTable(list *api.Events) string {
 		if e.Workspace != "" {
 			about = "workspace " + e.Workspace
 		}
+		if e.Release != "" {
+			about = "release " + e.Release
+		}
 		var facts []string
 		if e.Generation != 0 {
 			facts = append(facts, strings.TrimSuffix(fmt.Sprintf("generation %d by %s", e.Generation, e.Author), " by "))
@@ -199,19 +203,19 @@ func eventsTable(list *api.Events) string {
 func releasesTable(list *api.Releases) string {
 	var rows [][]string
 	for _, r := range list.Releases {
-		paused := "no"
+		phase := string(r.Status.Phase)
 		if r.Paused {
-			paused = "yes"
+			phase += " (document paused)"
 		}
 		for _, service := range slices.Sorted(maps.Keys(r.Services)) {
 			c := r.Services[service]
 			rows = append(rows, []string{
-				r.Name, string(r.Fallback), paused, service, selects(&c.Selector, c.Instances),
+				r.Name, phase, releaseview.Percent(r.Status.Percent), releaseview.Step(&r), string(r.Fallback), service, selects(&c.Selector, c.Instances),
 				fmt.Sprintf("%d of %d", c.Usable, c.Instances), counts(c.Zones),
 			})
 		}
 	}
-	head := []string{"RELEASE", "FALLBACK", "PAUSED", "SERVICE", "SELECTOR", "USABLE", "ZONES"}
+	head := []string{"RELEASE", "PHASE", "USERS", "STEP", "FALLBACK", "SERVICE", "SELECTOR", "USABLE", "ZONES"}
 	return formatTable(head, rows, "no release is declared")
 }
 

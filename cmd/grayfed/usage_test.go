@@ -36,6 +36,12 @@ func TestCalledTheWrongWay(t *testing.T) {
 		{[]string{"weight", "a/b"}, []string{"SERVICE/ID... WEIGHT"}},
 		{[]string{"weight", "a/b", "1001"}, []string{"1001", "0 to 1000"}},
 		{[]string{"weight", "10", "a/b"}, []string{"the last argument is the weight", "a/b"}},
+		{[]string{"release"}, []string{"status", "start", "abort"}},
+		{[]string{"release", "stop", "v2"}, []string{`no command "stop"`}},
+		{[]string{"release", "abort"}, []string{"name one release"}},
+		{[]string{"release", "abort", "a/b"}, []string{"a/b", "the name of a release"}},
+		{[]string{"release", "status", "--watch"}, []string{"--watch needs the name"}},
+		{[]string{"apply", "-f", "a.yaml", "--accept", "all"}, []string{"--accept", "older-baseline, no-instances, moved-users"}},
 		{[]string{"validate"}, []string{"grayfed validate edge.yaml"}},
 		{[]string{"schema", "edges"}, []string{"grayfed schema edge"}},
 		{[]string{"dev", "now"}, []string{"takes flags only"}},
@@ -104,7 +110,7 @@ func TestHelp(t *testing.T) {
 	if got.code != 0 {
 		t.Errorf("%+v", got)
 	}
-	for _, name := range []string{"dev", "edge", "register", "get", "explain", "drain", "apply", "diff", "rollback", "history", "secret", "validate", "schema", "version", "completion"} {
+	for _, name := range []string{"dev", "edge", "register", "get", "explain", "drain", "apply", "diff", "rollback", "history", "secret", "release", "validate", "schema", "version", "completion"} {
 		if !strings.Contains(got.stdout, "\n  "+name+" ") {
 			t.Errorf("%s is not in\n%s", name, got.stdout)
 		}
@@ -139,6 +145,8 @@ func TestCompletion(t *testing.T) {
 		{[]string{"drain", "--edge", edge.URL, "user-service/"}, "user-service/az1-v1 user-service/az1-v2-beta user-service/odd user-service/az2-v1 :4"},
 		{[]string{"explain", "--edge", edge.URL, "--release-tag", ""}, "v2-beta v3 :4"},
 		{[]string{"drain", "--edge", "http://127.0.0.1:1", ""}, ":4"},
+		{[]string{"release", "abort", "--edge", edge.URL, ""}, "v2-beta v3 :4"},
+		{[]string{"apply", "--accept", ""}, "older-baseline no-instances moved-users :4"},
 		{[]string{"edge", "-c", ""}, "yaml yml :8"},
 		{[]string{"apply", "-o", ""}, "table json yaml sarif :4"},
 		{[]string{"dev", "--documents", ""}, "etcd folder :4"},

@@ -54,7 +54,13 @@ func newHandler(opts Options) http.Handler {
 	h.behaviour.Store(new(Behaviour))
 	mux := http.NewServeMux()
 	mux.HandleFunc(healthPath, h.answer)
-	mux.HandleFunc("/api/v1/users/{id}", h.behave)
+	mux.HandleFunc("/api/v1/users/{id}", func(w http.ResponseWriter, r *http.Request) {
+		if rand.IntN(100) < opts.BugPercent {
+			http.Error(w, "simulated bug", http.StatusInternalServerError)
+			return
+		}
+		h.behave(w, r)
+	})
 	mux.HandleFunc("PUT /chaos", h.change)
 	return mux
 }

@@ -39,6 +39,9 @@ type Options struct {
 	// TokenFile and CAFile are the optional credentials for the edges' APIs.
 	TokenFile string
 	CAFile    string
+	// BugPercent is the share of requests that get status 500, as from a version with a bug. The
+	// health check still passes.
+	BugPercent int
 	// AddressFile, if set, receives the address once the instance listens.
 	AddressFile string
 	Output      io.Writer // the log

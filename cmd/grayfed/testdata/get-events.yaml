@@ -22,3 +22,11 @@ events:
     type: zone.demoted
     time: "2026-01-02T03:04:07Z"
     zone: az2
+  - id: a-5
+    type: release.changed
+    time: "2026-01-02T03:04:08Z"
+    status: paused
+    release: v2-beta
+    generation: 3
+    author: ann
+    detail: "10%: until\e[2J\x9B noon"
