@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -15,6 +16,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/grayfed/grayfed/chaos/fault"
 )
 
 const (
@@ -88,7 +91,11 @@ func (c *client) send(ctx context.Context, j job, o *outcome) {
 	if j.tls {
 		pool = c.tlsPools[o.entry]
 	}
-	answer, err := pool.roundTrip(ctx, c.requests[job{o.entry, j.tls, j.class, j.post}], !j.post, c.timeout)
+	request := c.requests[job{o.entry, j.tls, j.class, j.post}]
+	if o.user > 0 { // the header follows the request line
+		request = bytes.Replace(request, []byte("\r\n"), []byte("\r\n"+fault.UserHeader+": "+userKey(o.user)+"\r\n"), 1)
+	}
+	answer, err := pool.roundTrip(ctx, request, !j.post, c.timeout)
 	if err != nil {
 		o.fail(describeError(err))
 		return

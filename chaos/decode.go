@@ -176,6 +176,34 @@ func (d *Drill) check(p *problems) {
 	p.addIf(d.SLO.DNS > 0 && !d.Load.byDNS(), "slo.dns", noDNS)
 	p.addIf(d.NeedsDNS && !d.Load.byDNS(), "needs_dns", noDNS)
 	d.SLO.Detected.check(p, len(d.Faults))
+	d.checkRelease(p)
+}
+
+func (d *Drill) checkRelease(p *problems) {
+	releases := 0
+	for i, s := range d.Faults {
+		for _, spec := range s.Do {
+			if spec.Kind == fault.KindRelease {
+				releases++
+				p.addIf(s.For > 0, fmt.Sprintf("faults[%d].for", i), "is not allowed: a release is judged at the end of the load")
+			}
+		}
+	}
+	s := d.SLO.Release
+	if s == nil {
+		p.addIf(releases > 0, "slo.release", "is missing: say how the release must end")
+		return
+	}
+	p.addIf(releases != 1, "slo.release", "needs one fault of the kind release, found %d", releases)
+	p.addIf(d.Load.Users == 0 || d.Load.Mix.Untagged == 0, "slo.release", "needs load.users and untagged requests")
+	known := []string{byAnalysis, byOperator, byNobody}
+	p.addIf(!slices.Contains(known, s.AbortedBy), "slo.release.aborted_by", "found %q, allowed %s", s.AbortedBy, strings.Join(known, ", "))
+	within(p, "slo.release.canary_users_percent", s.CanaryUsers, 0, 100)
+	if s.ErrorUsers != nil {
+		within(p, "slo.release.error_users_percent", *s.ErrorUsers, 0, 100)
+	}
+	within(p, "slo.release.gone_after_start", s.GoneAfterStart, 0, time.Hour)
+	within(p, "slo.release.gone_after_abort", s.GoneAfterAbort, 0, time.Hour)
 }
 
 func (d *Detected) check(p *problems, faults int) {
@@ -196,6 +224,7 @@ func (l *Load) check(p *problems) {
 	within(p, "load.duration", l.Duration, time.Second, time.Hour)
 	within(p, "load.timeout", l.Timeout, 100*time.Millisecond, time.Minute)
 	within(p, "load.reconnect_after", l.Reconnect, 1, 1_000_000)
+	within(p, "load.users", l.Users, 0, 1_000_000)
 	within(p, "load.streams", len(l.Streams), 1, 16)
 	for i, s := range l.Streams {
 		path := fmt.Sprintf("load.streams[%d]", i)

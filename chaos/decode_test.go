@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// good is a drill that uses every field.
+// good is a drill that uses every field except those for releases.
 const good = `name: x
 about: it proves something
 load:
@@ -111,8 +111,8 @@ func TestCatalogue(t *testing.T) {
 			t.Errorf("%s sends all by DNS and does not say that it needs it", d.Name)
 		}
 	}
-	const want = "asymmetric-partition az-loss az-loss-both-primaries az-partition bad-config cert-expiry consul-outage edge-freeze edge-kill " +
-		"error-subset etcd-leader-kill etcd-outage gossip-loss one-way-partition registration-storm rolling-upgrade " +
+	const want = "abort-without-etcd asymmetric-partition az-loss az-loss-both-primaries az-partition bad-config bad-release cert-expiry consul-outage edge-freeze edge-kill " +
+		"error-subset etcd-leader-kill etcd-outage gossip-loss one-way-partition registration-storm release-during-az-loss rolling-upgrade " +
 		"slow-subset subset-crash total-control-plane-loss"
 	if got := strings.Join(names, " "); got != want {
 		t.Errorf("the catalogue has\n%s\nwant\n%s", got, want)

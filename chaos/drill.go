@@ -63,6 +63,9 @@ type Load struct {
 	// Streams share the rate.
 	Streams []Stream `yaml:"streams"`
 	Mix     Mix      `yaml:"mix"`
+	// Users is the number of users, up to 1,000,000. Each untagged request names a random one in
+	// the header x-user. A drill that starts a release needs users.
+	Users int `yaml:"users"`
 }
 
 // Stream is a part of the load with its own way of choosing an edge.
@@ -78,7 +81,7 @@ type Stream struct {
 
 // Mix is the composition of the load. Its first three fields are relative weights.
 type Mix struct {
-	Untagged   int `yaml:"untagged"`   // to be answered by the baseline
+	Untagged   int `yaml:"untagged"`   // to be answered by the baseline, unless a release has the user
 	Permissive int `yaml:"permissive"` // with the tag of a release that may fall back to it
 	Strict     int `yaml:"strict"`     // with the tag of one that must not
 	// Posts is the percentage of POSTs, which are not idempotent. The rest are GETs.
@@ -108,6 +111,10 @@ type Step struct {
 	Do []fault.Spec `yaml:"do"`
 }
 
+func (s *Step) onlyStartsRelease() bool {
+	return len(s.Do) == 1 && s.Do[0].Kind == fault.KindRelease && len(s.Loses) == 0
+}
+
 // SLO holds a drill's objectives. Omitted ones are not judged. In addition, every drill
 // fails on an answer by a wrong version, or if DNS returns a standby prematurely.
 type SLO struct {
@@ -129,6 +136,26 @@ type SLO struct {
 	P99Untagged time.Duration `yaml:"p99_untagged"`
 	// Detected requires an edge to report the first fault.
 	Detected Detected `yaml:"detected"`
+	// Release is required if the drill starts a release, and not allowed otherwise.
+	Release *ReleaseSLO `yaml:"release"`
+}
+
+// ReleaseSLO holds the objectives for the release that a drill starts. Percentages are of the users
+// who sent a request.
+type ReleaseSLO struct {
+	// AbortedBy is analysis, operator or nobody. At the end of the load every edge must have that
+	// state, confirmed in etcd. It is required.
+	AbortedBy string `yaml:"aborted_by"`
+	// CanaryUsers is the percentage of users whom the canary may answer. It must answer at least one.
+	CanaryUsers float64 `yaml:"canary_users_percent"`
+	// ErrorUsers is the percentage of users who may see an error at a surviving edge.
+	ErrorUsers *float64 `yaml:"error_users_percent"`
+	// GoneAfterStart and GoneAfterAbort limit the time until the last canary answer of the whole
+	// load. They count from the first step and from the abort.
+	GoneAfterStart time.Duration `yaml:"gone_after_start"`
+	GoneAfterAbort time.Duration `yaml:"gone_after_abort"`
+	// StepInLoss requires the release to begin a step while a zone is lost.
+	StepInLoss bool `yaml:"step_in_loss"`
 }
 
 // Detected describes the detection that a drill expects.
@@ -174,7 +201,7 @@ func (d *Drill) withDefaults() {
 func (d *Drill) losesFirst() []string {
 	var zones []string
 	for i := range d.Faults {
-		if !slices.ContainsFunc(d.Faults, func(other Step) bool { return other.At < d.Faults[i].At }) {
+		if !slices.ContainsFunc(d.Faults, func(other Step) bool { return other.At < d.Faults[i].At && !other.onlyStartsRelease() }) {
 			zones = append(zones, d.Faults[i].Loses...)
 		}
 	}

@@ -47,7 +47,7 @@ func (g *generator) run(ctx context.Context, start time.Time) []outcome {
 		}
 		o.late = time.Since(start) - o.intended
 		j := g.plan.next()
-		o.job, o.entry, o.zone = j, j.edge, -1
+		o.job, o.entry, o.zone, o.user = j, j.edge, -1, g.plan.user(j)
 		inFlight := &outstanding[1+j.edge]
 		if inFlight.Add(1) > maxOutstanding {
 			inFlight.Add(-1)

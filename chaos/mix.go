@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 )
 
@@ -29,6 +30,7 @@ type planner struct {
 	paths []loadPath
 	pick  roundRobin
 	edges int // of the target
+	users int
 }
 
 // loadPath is the part of a stream that goes to one edge, or via DNS.
@@ -42,7 +44,7 @@ type loadPath struct {
 // newPlanner spreads the load over the target's edges. If the target has no DNS, it
 // skips the streams via DNS.
 func newPlanner(l *Load, t *Target) *planner {
-	p := &planner{edges: len(t.Edges)}
+	p := &planner{edges: len(t.Edges), users: l.Users}
 	var shares []int
 	add := func(edge int, tls bool, share int) {
 		p.paths = append(p.paths, loadPath{edge: edge, tls: tls, classes: newRoundRobin(l.Mix.Untagged, l.Mix.Permissive, l.Mix.Strict)})
@@ -89,6 +91,14 @@ func (p *planner) next() job {
 	return job{edge: l.edge, tls: l.tls, class: class(c), post: l.posts[c].next() == 1}
 }
 
+// user returns the user of a job, or 0 for none. It is random, so that each user meets all edges.
+func (p *planner) user(j job) int {
+	if p.users == 0 || j.class != untagged {
+		return 0
+	}
+	return 1 + rand.IntN(p.users)
+}
+
 // roundRobin picks indexes by smooth weighted round robin, as nginx does.
 type roundRobin struct {
 	weights, current []int
@@ -124,7 +134,10 @@ func (l *Load) describe(t *Target) string {
 		}
 		streams = append(streams, text)
 	}
-	m := l.Mix
-	return fmt.Sprintf("weights %s; untagged %d, permissive %d, strict %d; %d%% POST",
-		strings.Join(streams, ", "), m.Untagged, m.Permissive, m.Strict, m.Posts)
+	m, users := l.Mix, ""
+	if l.Users > 0 {
+		users = fmt.Sprintf("; %d users", l.Users)
+	}
+	return fmt.Sprintf("weights %s; untagged %d, permissive %d, strict %d; %d%% POST%s",
+		strings.Join(streams, ", "), m.Untagged, m.Permissive, m.Strict, m.Posts, users)
 }

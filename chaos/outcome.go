@@ -17,6 +17,10 @@ type outcome struct {
 	wrong string
 	// fallback: a permissive request was answered by the baseline.
 	fallback bool
+	// canary: a user's request was answered by the release's version. judgeUsers decides whether that
+	// was right.
+	canary bool
+	user   int // counts from 1; 0: the request names no user
 }
 
 func (o *outcome) latency() time.Duration { return o.done - o.intended }
@@ -34,6 +38,8 @@ func (o *outcome) answeredBy(version string, r *Request) {
 	case version == want:
 	case o.class == permissive && version == r.Baseline:
 		o.fallback = true
+	case o.user > 0 && version == r.Permissive.Version:
+		o.canary = true
 	default:
 		o.wrong = "answered by version " + version + " instead of " + want
 	}

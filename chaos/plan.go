@@ -54,7 +54,7 @@ func Plan(o Options) (string, error) {
 	}
 	line("budget  stops and reverts when %g%% of the requests are lost or answered by a wrong version", d.Budget)
 	dns := o.Target.hasDNS()
-	for _, c := range d.checks(&findings{sums: new(sums), dns: dns}) {
+	for _, c := range d.checks(&findings{sums: new(sums), users: new(userSums), dns: dns}) {
 		line("must    %s: %s", c.Name, c.Goal)
 	}
 	line("must    %s: within %s", steadyAgain, settleAgain)

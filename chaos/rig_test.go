@@ -55,6 +55,7 @@ type fakeEdge struct {
 	notReady  atomic.Bool
 	neighbour int
 	known     api.Federation
+	release   *api.ReleaseStatus
 	events    chan api.Event // each is told to one who follows them
 }
 
@@ -101,6 +102,13 @@ func (e *fakeEdge) Instances(_ context.Context, service string) (*api.Instances,
 		return nil, fmt.Errorf("asked for the instances of %s", service)
 	}
 	return &api.Instances{Service: service, Instances: []api.Instance{{ID: "i1", Zone: "dc-az1"}, {ID: "i2", Zone: "dc-az2"}}}, nil
+}
+
+func (e *fakeEdge) Release(context.Context, string) (*api.Release, error) {
+	if e.release == nil {
+		return nil, errors.New("no such release")
+	}
+	return &api.Release{Status: *e.release}, nil
 }
 
 func (e *fakeEdge) Events(ctx context.Context, _ string) iter.Seq2[api.Event, error] {

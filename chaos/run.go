@@ -202,8 +202,12 @@ func (r *runner) runOnce(ctx context.Context, n int) (run *report.Run, ok bool) 
 	cause := cmp.Or(context.Cause(loading), counts.checkBudget(d.Budget, g.count))
 	stop(nil)
 	steps.Wait()
+	var release *releaseLog // stays nil if the run was stopped: then nothing may delay the revert
 	if cause == nil {
 		line.verify(ctx, line.faults)
+		if d.SLO.Release != nil {
+			release = r.readRelease(ctx, line)
+		}
 	}
 	revertErr := line.revert()
 	reverted = true
@@ -212,13 +216,18 @@ func (r *runner) runOnce(ctx context.Context, n int) (run *report.Run, ok bool) 
 	background.Wait()
 	close(out.queue)
 	printing.Wait()
-	r.judge(run, line, watch.seen, outcomes)
+	r.judge(run, line, watch.seen, outcomes, release)
 	return run, r.judgeEnd(ctx, run, line, cause, revertErr) && r.settle(ctx, run, start.Add(line.lastRevert()))
 }
 
 // judge fills in the run's measurements, checks and verdict.
-func (r *runner) judge(run *report.Run, line *timeline, seen []report.Detection, outcomes []outcome) {
+func (r *runner) judge(run *report.Run, line *timeline, seen []report.Detection, outcomes []outcome, release *releaseLog) {
 	m := measurement{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, steps: line.begunSteps(), end: r.drill.Load.Duration}
+	var users *userSums
+	if release != nil {
+		users = m.judgeUsers(release)
+		run.Release = users.String()
+	}
 	s := m.sum()
 	run.Buckets, run.Faults, run.Totals, run.Recoveries = m.buckets(), line.marks(), s.Totals, m.recoveries()
 	begun := time.Duration(0)
@@ -228,7 +237,7 @@ func (r *runner) judge(run *report.Run, line *timeline, seen []report.Detection,
 		slices.SortStableFunc(run.Detections, func(a, b report.Detection) int { return cmp.Compare(a.At, b.At) })
 	}
 	dns := r.target.hasDNS()
-	run.Checks = r.drill.checks(&findings{sums: s, recoveries: run.Recoveries, detections: run.Detections, begun: begun, dns: dns})
+	run.Checks = r.drill.checks(&findings{sums: s, users: users, recoveries: run.Recoveries, detections: run.Detections, begun: begun, dns: dns})
 	run.NotJudged = r.drill.notJudged(dns)
 	run.Verdict = report.Passed
 	if slices.ContainsFunc(run.Checks, func(c report.Check) bool { return !c.OK }) {

@@ -122,6 +122,7 @@ func (r *runner) steady(ctx context.Context) error {
 	g := r.generator(r.drill.Steady.For, func(*outcome) {})
 	outcomes := g.run(context.WithoutCancel(ctx), time.Now())
 	m := measurement{target: r.target, slow: r.drill.Steady.Slow, outcomes: outcomes, end: r.drill.Steady.For}
+	m.judgeUsers(new(releaseLog)) // no release runs, so every canary answer is wrong
 	s := m.sum()
 	var errs []error
 	if late := s.tooLate(); late != "" {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grayfed/grayfed/chaos/fault"
 	"github.com/grayfed/grayfed/edge/api"
 )
 
@@ -52,6 +53,7 @@ type Client interface {
 	Federation(ctx context.Context) (*api.Federation, error)
 	Services(ctx context.Context) (*api.Services, error)
 	Instances(ctx context.Context, service string) (*api.Instances, error)
+	Release(ctx context.Context, name string) (*api.Release, error)
 	Events(ctx context.Context, after string) iter.Seq2[api.Event, error]
 	Close()
 }
@@ -110,6 +112,11 @@ func (t *Target) check(d *Drill) error {
 	}
 	for _, s := range d.Faults {
 		checkZones("faults.loses", s.Loses)
+		for _, spec := range s.Do {
+			if canary := t.Request.Permissive.Version; spec.Kind == fault.KindRelease && spec.Version != canary {
+				fail("the drill releases version %s, but the target's request.permissive.version is %q", spec.Version, canary)
+			}
+		}
 	}
 	checkZones("slo.detected.of", d.SLO.Detected.Of)
 	if dns := t.hasDNS(); !dns && d.NeedsDNS {

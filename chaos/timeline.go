@@ -107,11 +107,12 @@ func (l *timeline) update(change func()) {
 	l.lost.Store(&lost)
 }
 
-// begunSteps returns the steps that have begun. While steps run, the caller holds mu.
+// begunSteps returns the steps that have begun. It omits a step that only starts a release, because
+// there is nothing to detect or to recover from. While steps run, the caller holds mu.
 func (l *timeline) begunSteps() []stepTimes {
 	var list []stepTimes
 	for _, s := range l.steps {
-		if s.begun() {
+		if s.begun() && !s.onlyStartsRelease() {
 			list = append(list, s.times)
 		}
 	}

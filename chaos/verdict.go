@@ -26,6 +26,7 @@ func (s *sums) tooLate() string {
 // findings is the input of the checks.
 type findings struct {
 	*sums
+	users      *userSums // nil if the run was stopped before the release was read
 	recoveries []report.Recovery
 	detections []report.Detection // by At
 	begun      time.Duration      // of the first fault
@@ -87,6 +88,9 @@ func (d *Drill) checks(f *findings) []report.Check {
 	}
 	if d.SLO.Detected.Within > 0 {
 		list = append(list, d.SLO.Detected.judge(f))
+	}
+	if d.SLO.Release != nil && f.users != nil {
+		list = append(list, d.SLO.Release.judge(f.users)...)
 	}
 	return list
 }

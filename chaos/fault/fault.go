@@ -16,6 +16,12 @@ import (
 // ErrUnsupported is wrapped by the error for a fault that the target cannot inject.
 var ErrUnsupported = errors.New("the target does not support this fault")
 
+// The kinds that a drill's judgement of a release depends on.
+const (
+	KindRelease      = "release"
+	KindReleaseAbort = "release-abort"
+)
+
 // Fault is a failure that can be injected and reverted. It is not safe for concurrent
 // use.
 type Fault interface {
@@ -54,8 +60,8 @@ type Spec struct {
 	Zones []string `yaml:"zones"`
 	// Percent is the share of packets or requests that fail, 1 to 100.
 	Percent int `yaml:"percent"`
-	// Delay is the added latency (one way, for links), the downtime of a restart, or the
-	// pause between two edges of a rolling upgrade.
+	// Delay is the added latency (one way, for links), the downtime of a restart, the
+	// pause between two edges of a rolling upgrade, or the length of a release's steps.
 	Delay time.Duration `yaml:"delay"`
 	// Rate is bytes/s for slow-link, registrations/s for registration-storm.
 	Rate int64 `yaml:"rate"`
@@ -76,6 +82,12 @@ type Spec struct {
 	Seed int64 `yaml:"seed"`
 	// Flaw is the defect of a bad configuration, one of [Flaws].
 	Flaw string `yaml:"flaw"`
+	// Service and Version select the instances of a release.
+	Service string `yaml:"service"`
+	Version string `yaml:"version"`
+	// Steps are the percentages of users who get a release, growing from 1 to 99. Each step lasts
+	// at least Delay, and the last one until the revert.
+	Steps []int `yaml:"steps"`
 }
 
 // Commands is a target with its own implementations of faults. They take precedence.
@@ -141,5 +153,7 @@ func kinds() map[string]kind {
 		"memory-squeeze":       {needs: []string{"parts", "memory"}, build: newMemorySqueeze},
 		"cpu-squeeze":          {needs: []string{"parts", "cpu"}, build: newCPUSqueeze},
 		"rolling-upgrade":      {needs: []string{"binary"}, takes: []string{"parts", "delay"}, build: newRollingUpgrade},
+		KindRelease:            {needs: []string{"service", "version", "steps"}, takes: []string{"delay"}, build: newRelease},
+		KindReleaseAbort:       {needs: []string{"zones"}, build: newReleaseAbort},
 	}
 }

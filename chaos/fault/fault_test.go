@@ -26,7 +26,7 @@ func TestKinds(t *testing.T) {
 	same(t, "kinds", Kinds(), []string{
 		"asymmetric-partition", "bad-configuration", "certificate-expired", "clock-jump", "consul-gone", "cpu-squeeze", "etcd-gone", "etcd-leader-kill",
 		"freeze", "gossip-loss", "kill", "loss", "memory-squeeze", "one-way-partition", "partition", "registration-storm",
-		"restart", "rolling-upgrade", "slow-link", "subset-crash", "subset-errors", "subset-slow",
+		"release", "release-abort", "restart", "rolling-upgrade", "slow-link", "subset-crash", "subset-errors", "subset-slow",
 	})
 }
 
@@ -49,6 +49,8 @@ func everything(t testing.TB) []Spec {
 		{Kind: "one-way-partition", From: []string{"az1"}},
 		{Kind: "partition", From: []string{"az1"}},
 		{Kind: "registration-storm", Zones: []string{"az1"}, Count: 10, Rate: 10},
+		{Kind: "release", Service: "users", Version: "v2", Steps: []int{5}},
+		{Kind: "release-abort", Zones: []string{"az1"}},
 		{Kind: "restart", Parts: []string{"az1/edge"}},
 		{Kind: "rolling-upgrade", Binary: otherProgram(t.(*testing.T))},
 		{Kind: "slow-link", From: []string{"az1"}, Delay: time.Second},
@@ -178,14 +180,14 @@ func TestCommands(t *testing.T) {
 // TestSpecYAML: the names that drills are written with.
 func TestSpecYAML(t *testing.T) {
 	const text = "{kind: k, parts: [p], from: [f], to: [t], client: true, zones: [z], percent: 1, delay: 2s, rate: 3, " +
-		"jump: -4s, count: 5, memory: 6, cpu: 7, port: 8, binary: b, seed: 9, flaw: w}"
+		"jump: -4s, count: 5, memory: 6, cpu: 7, port: 8, binary: b, seed: 9, flaw: w, service: s, version: v, steps: [1]}"
 	var found Spec
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&found); err != nil {
 		t.Fatal(err)
 	}
-	if len(found.given()) != 16 {
+	if len(found.given()) != 19 {
 		t.Errorf("%d fields are given: %+v", len(found.given()), found)
 	}
 	if found.Delay != 2*time.Second || found.Jump != -4*time.Second || found.Rate != 3 || found.CPU != 7 {

@@ -40,6 +40,15 @@ func listField(name string, values []string) field {
 	return field{name, strings.Join(values, "\n"), len(values) > 0, !slices.Contains(values, ""), "patterns that are not empty"}
 }
 
+// stepsField excludes 100, which would make the release the baseline.
+func stepsField(steps []int) field {
+	ok, last := true, 0
+	for _, percent := range steps {
+		ok, last = ok && percent > last && percent < 100, percent
+	}
+	return field{"steps", joinInts(steps, "\n"), len(steps) > 0, ok, "growing percentages from 1 to 99"}
+}
+
 // given returns the fields that are set, except for the kind.
 func (s *Spec) given() []field {
 	return slices.DeleteFunc([]field{
@@ -59,6 +68,9 @@ func (s *Spec) given() []field {
 		{"binary", s.Binary, s.Binary != "", true, ""},
 		numberField("seed", s.Seed, 1, maxSeed, "at least 1"),
 		{"flaw", s.Flaw, s.Flaw != "", slices.Contains(Flaws(), s.Flaw), strings.Join(Flaws(), ", ")},
+		{"service", s.Service, s.Service != "", true, ""},
+		{"version", s.Version, s.Version != "", true, ""},
+		stepsField(s.Steps),
 	}, func(f field) bool { return !f.set })
 }
 

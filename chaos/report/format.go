@@ -64,6 +64,9 @@ func Verdict(run *Run) string {
 		t := &run.Totals
 		line += ": " + recovered(run) + fmt.Sprintf("; lost %s of %s idempotent requests (%s), wrong version %s, premature standby %s",
 			count(t.LostIdempotent), count(t.Idempotent), share(t.LostIdempotent, t.Idempotent), count(t.Wrong), count(t.Premature))
+		if run.Release != "" {
+			line += "; " + run.Release
+		}
 	}
 	if run.Reason != "" {
 		line += ": " + run.Reason

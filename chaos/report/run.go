@@ -47,6 +47,8 @@ type Run struct {
 	Verdict Outcome `json:"verdict"`
 	// Reason says why a run was aborted or broken; what failed is in Checks.
 	Reason string `json:"reason,omitempty"`
+	// Release says what the users saw of the release that the drill started, if any.
+	Release string `json:"release,omitempty"`
 
 	Checks []Check `json:"checks"`
 	// NotJudged lists the checks that the target does not support, each with the reason.

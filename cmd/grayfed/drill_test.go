@@ -19,7 +19,7 @@ import (
 
 func TestDrillList(t *testing.T) {
 	got := grayfed(t, "drill", "list")
-	if got.code != 0 || strings.Count(got.stdout, "\n") != 20 || !strings.Contains(got.stdout, "\naz-loss ") {
+	if got.code != 0 || strings.Count(got.stdout, "\n") != 23 || !strings.Contains(got.stdout, "\naz-loss ") {
 		t.Errorf("exit code %d:\n%s%s", got.code, got.stdout, got.stderr)
 	}
 	var list []struct{ Name, Duration, About string }
@@ -27,7 +27,7 @@ func TestDrillList(t *testing.T) {
 	if !strings.Contains(got.stdout, `"needs_dns": true`) {
 		t.Errorf("none is about DNS:\n%s", got.stdout)
 	}
-	if err := json.Unmarshal([]byte(got.stdout), &list); err != nil || len(list) != 19 || list[1].Name != "az-loss" || list[1].Duration != "18s" {
+	if err := json.Unmarshal([]byte(got.stdout), &list); err != nil || len(list) != 22 || list[2].Name != "az-loss" || list[2].Duration != "18s" {
 		t.Errorf("%+v, %v", list, err)
 	}
 }
