@@ -35,13 +35,17 @@ func (m *Manager) Spec(name string) (*rollout.Spec, error) {
 	if s, exists := v.states[name]; exists && (s.Phase().InProgress() || v.overrides(name) != nil || s.Phase() == rollout.Aborted && m.opts.Now().Sub(s.Latest().Time) < time.Hour) {
 		return &rollout.Spec{Release: &federation.Release{Name: name, Services: s.Run.Services, Fallback: federation.Strict}}, nil
 	}
+	return nil, m.undeclared(name)
+}
+
+func (m *Manager) undeclared(name string) *api.Problem {
 	detail := "no document of edge " + m.self + " declares release " + federation.Quote(name)
-	if similar := federation.Similar(name, slices.Collect(maps.Keys(v.specs))); len(similar) > 0 {
+	if similar := federation.Similar(name, slices.Collect(maps.Keys(m.view.Load().specs))); len(similar) > 0 {
 		detail += "; is it " + strings.Join(similar, " or ") + "?"
 	} else {
 		detail += "; grayfed release status lists the releases, and grayfed apply adds one"
 	}
-	return nil, &api.Problem{Type: api.ProblemNoRelease, Title: "No Such Release", Status: http.StatusNotFound, Detail: detail}
+	return &api.Problem{Type: api.ProblemNoRelease, Title: "No Such Release", Status: http.StatusNotFound, Detail: detail}
 }
 
 // Command changes the state of a release. client is the caller's address and token. The error is an
@@ -58,6 +62,9 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 			_ = m.confirm(ctx, spec.Name) // maintain tries again
 		}
 		return nil
+	}
+	if m.view.Load().specs[spec.Name] == nil {
+		return m.undeclared(spec.Name)
 	}
 	if body.Full && command != rollout.CommandPromote {
 		return federation.FieldErrors{{Field: "full", Found: "true", Allowed: "only with promote"}}

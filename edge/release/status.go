@@ -24,6 +24,9 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 		Confirmed: m.isConfirmed(state), Missing: notNil(facts.Missing), Analysis: notNil(facts.Verdicts), Checks: notNil(facts.Checks),
 		LostTags: lostTags(statuses, facts.Now), Warnings: notNil(m.warnings(v, spec)), History: notNil(state.History()),
 	}
+	if v.specs[spec.Name] == nil {
+		s.Commands = []rollout.Command{rollout.CommandAbort}
+	}
 	if s.Step = spec.StepAt(s.Percent); s.Phase == rollout.Complete {
 		s.Percent = 100
 	}
