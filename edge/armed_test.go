@@ -12,6 +12,7 @@ import (
 
 // TestStandbySaysWhetherItIsArmed: without a Consul leader it could not go into service.
 func TestStandbySaysWhetherItIsArmed(t *testing.T) {
+	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	etcd, _ := startEtcd(t)
 	p1, p3 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az3", etcd)

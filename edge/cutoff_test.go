@@ -92,6 +92,7 @@ func (c *cable) connect(to string) {
 // An edge that alone has lost etcd still hears its instances and knows a
 // neighbour that has it; what is drained there takes no requests any more.
 func TestAnEdgeAloneWithoutEtcd(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	way := newCable(t, strings.TrimPrefix(etcd, "http://"))
 	first, second := settings(t, "az1", "http://"+way.listener.Addr().String()), settings(t, "az3", etcd)
@@ -151,6 +152,7 @@ func TestAnEdgeAloneWithoutEtcd(t *testing.T) {
 // TestIsolatedEdge: an edge has lost etcd and all other edges, and instances still reach it. It
 // sends their heartbeats on to other edges, which would remove the instances else.
 func TestIsolatedEdge(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	way := newCable(t, strings.TrimPrefix(etcd, "http://"))
 	first, second := settings(t, "az1", "http://"+way.listener.Addr().String()), settings(t, "az2", etcd)

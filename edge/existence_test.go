@@ -23,6 +23,7 @@ import (
 // times their TTL. All stay in use, except one that dies, and end as they were when the token
 // is back.
 func TestRejectedHeartbeatsLoseNoRequests(t *testing.T) {
+	t.Parallel()
 	const operator, program = "operator-0123456789", "program-0123456789"
 	etcd, _ := startEtcd(t)
 	p := settings(t, "az1", etcd)

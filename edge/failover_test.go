@@ -120,6 +120,7 @@ func TestEntryOnceReady(t *testing.T) {
 // TestFailoverWithoutConsul: edges know of each other's entries by gossip
 // alone, with what each asks for, and drop one that is killed or frozen.
 func TestFailoverWithoutConsul(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	p1, p2, p3 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd), failoverSettings(t, "az3", etcd)
 	p2.Failover.Weight = 25
@@ -186,6 +187,7 @@ func TestFailoverWithoutConsul(t *testing.T) {
 // TestStopsOnceNobodyIsSentThere: both edges have been started and are held out, so DNS answers
 // both. One that stops then serves until the other knows, as one that is in service does.
 func TestStopsOnceNobodyIsSentThere(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	p1, p2 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd)
 	p1.Failover.Hold, p2.Failover.Hold = time.Hour, time.Hour
@@ -211,6 +213,7 @@ func TestStopsOnceNobodyIsSentThere(t *testing.T) {
 // TestWeightFollowsCapacity: what an edge's zone has lost is told by its
 // weight.
 func TestWeightFollowsCapacity(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	p1, p2 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd)
 	p1.Failover.Addresses[0] = netip.MustParseAddr("2001:db8::1")

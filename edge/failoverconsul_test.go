@@ -58,6 +58,7 @@ func isInConsul(t testing.TB, c *consultest.Cluster, edge string, want int) func
 // and the standby goes in when both primaries are gone, and out again when they
 // are back.
 func TestFailoverByConsul(t *testing.T) {
+	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	etcd, _ := startEtcd(t)
 	p1, p2, p3 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd), failoverSettings(t, "az3", etcd)
@@ -123,6 +124,7 @@ func TestFailoverByConsul(t *testing.T) {
 // edges' answers, and still serves, before it drains; then it takes its entry
 // away.
 func TestDrainGoesOutFirst(t *testing.T) {
+	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	etcd, _ := startEtcd(t)
 	p1, p2 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd)
@@ -196,6 +198,7 @@ func TestDrainGoesOutFirst(t *testing.T) {
 // TestMaintenance: operators take an edge out by Consul's maintenance mode, and every edge
 // answers without it, this one too.
 func TestMaintenance(t *testing.T) {
+	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	etcd, _ := startEtcd(t)
 	p1, p2 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd)
@@ -226,6 +229,7 @@ func TestMaintenance(t *testing.T) {
 // TestConsulHoldsNothingUp: an agent that does not answer keeps no edge from
 // being ready, in DNS or stopped.
 func TestConsulHoldsNothingUp(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	p := failoverSettings(t, "az1", etcd)
 	p.Consul = &config.Consul{Address: "http://127.0.0.1:1", Service: "grayfed-gateway"}

@@ -37,6 +37,7 @@ func TestFirstRequestWaitsForTheView(t *testing.T) {
 // TestNoViewInTime: an edge that has never seen the federation does not let
 // clients wait for ever, and says what is missing.
 func TestNoViewInTime(t *testing.T) {
+	t.Parallel()
 	e := start(t, settings(t, "az1", "http://127.0.0.1:1"))
 	status, body, _ := e.get("/users/1", "")
 	if status != http.StatusServiceUnavailable || !strings.Contains(body, "no-instance") {

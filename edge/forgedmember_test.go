@@ -13,6 +13,7 @@ import (
 // TestForgedMemberIsNotAnswered: somebody who has the gossip key, but cannot write
 // to etcd, makes up an edge with an address of his own.
 func TestForgedMemberIsNotAnswered(t *testing.T) {
+	t.Parallel()
 	etcd, stopEtcd := startEtcd(t)
 	one := start(t, failoverSettings(t, "az1", etcd))
 	one.ready()

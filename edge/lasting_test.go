@@ -199,6 +199,7 @@ func (a *tally) run(pair, kind string, transfer func() error) {
 // than any limit. The long form has the default limits: bodies last for more than a minute,
 // and for five minutes with pauses of 20 s.
 func TestBodiesThatMoveAreNotCut(t *testing.T) {
+	t.Parallel()
 	const limit = 8 * time.Second // more than a busy machine stands still
 	// Between edges, some limits are 5 s longer.
 	paces, timeouts := []pace{{2 * limit, limit / 8}}, fmt.Sprintf("request: %s, idle: %[1]s", limit)

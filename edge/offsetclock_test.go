@@ -41,6 +41,7 @@ func TestOffsetClock(t *testing.T) {
 // TestLeapingClock: what has a date leaps with the clock, and the entry in DNS,
 // health and what is served do not.
 func TestLeapingClock(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	p := failoverSettings(t, "az1", etcd)
 	// An edge that stands still for twice the misses starts again: a busy machine

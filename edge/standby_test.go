@@ -16,6 +16,7 @@ import (
 // died, and etcd with them, has never met them. It goes in all the same, and not
 // beside a primary that lives.
 func TestStandbyStartsDuringTheLoss(t *testing.T) {
+	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{})
 	etcd, stopEtcd := startEtcd(t)
 	p1, p2, p3 := failoverSettings(t, "az1", etcd), failoverSettings(t, "az2", etcd), failoverSettings(t, "az3", etcd)
@@ -58,6 +59,7 @@ func TestStandbyStartsDuringTheLoss(t *testing.T) {
 // TestExpiredTokenDoesNotDisarm: the Consul agent of a primary whose token has expired cannot
 // report its death. The standby goes into service all the same.
 func TestExpiredTokenDoesNotDisarm(t *testing.T) {
+	t.Parallel()
 	cluster := consultest.Start(t, 1, consultest.Options{ACL: true})
 	rules, err := os.ReadFile("../deploy/consul/edge-policy.hcl")
 	if err != nil {

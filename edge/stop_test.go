@@ -117,6 +117,7 @@ func TestStopsWithin(t *testing.T) {
 // TestConnectionsAreKeptWhileLeavingDNS: clients that DNS still sends here need no new
 // connection for each request, though load balancers have noticed.
 func TestConnectionsAreKeptWhileLeavingDNS(t *testing.T) {
+	t.Parallel()
 	etcd, _ := startEtcd(t)
 	p := failoverSettings(t, "az1", etcd)
 	p.DNS.TTL, p.Shutdown.Delay = 5*time.Second, time.Nanosecond

@@ -352,6 +352,7 @@ func TestWebSocketsDrain(t *testing.T) {
 // TestEventStream reads events while the response continues, for longer than the time for
 // its head.
 func TestEventStream(t *testing.T) {
+	t.Parallel()
 	w := startWhole(t, `
 - { id: one, path: "/one/**", upstream: one, timeouts: { request: 4s, idle: 30s } }
 - { id: two, path: "/two/**", upstream: two, timeouts: { request: 4s, idle: 30s } }

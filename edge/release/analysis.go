@@ -111,6 +111,8 @@ func (m *Manager) facts(v *view, spec *rollout.Spec) rollout.Facts {
 	if r := m.runs[spec.Name]; r != nil && !state.Outdated(spec) {
 		if f.Verdicts = r.verdicts; state.Phase().InProgress() && r.judged != state.Latest().Percent {
 			f.Verdicts = rollout.Judge(spec, r.reports, state.Latest().Percent)
+		} else if state.Phase() == rollout.Aborted && r.judged != 0 { // with the reports that came with the abort
+			f.Verdicts = rollout.Judge(spec, r.reports, r.judged)
 		}
 		if r.checks.Generation == state.Run.Generation() {
 			f.Checks = r.checks.Results
