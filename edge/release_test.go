@@ -198,6 +198,12 @@ func TestReleaseFromStartToBaseline(t *testing.T) {
 	// The old baseline in a document changes nothing, until a document has named the new one.
 	a.apply("default", gradualDocuments("v1", "v2", keys)+f.route("other", "x"))
 	must(t, sides(f.edges, 0, "", "v2"))
+	pruned := proposal(strings.Split(gradualDocuments("v1", "", ""), "- apiVersion")[0])
+	pruned.Prune = true
+	a.change("default", api.ActionApply, pruned)
+	must(t, sides(f.edges, 0, "", "v2"))
+	a.refuses("other", api.ActionApply, proposal("- { apiVersion: grayfed/v1, kind: Service, metadata: { name: own }, spec: { baseline: { version: v1 } } }\n"+
+		releaseDocument("r", "own", "v2", keys)), api.ProblemDocuments, "still decides where requests of workspace default go")
 	a.apply("default", gradualDocuments("v2", "v2", keys))
 	f.awaitRelease(nil, `"generation":7`, `"warnings":[]`)
 	a.refuses("default", api.ActionApply, documents, api.ProblemRisk, "found version=v1, which release r replaced by version=v2")
@@ -319,6 +325,36 @@ func TestDocumentChangesDuringARelease(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// An upload ends only after another request has had its slow answer.
+func TestSlowClientsAreNoSlowAnswers(t *testing.T) {
+	f := startFleet(t, 1)
+	r, arrived := f.edges[0], make(chan struct{}, 1)
+	f.serve(0, "users", "v1", nil)
+	f.serve(0, "users", "v2", func(_ http.ResponseWriter, r *http.Request) {
+		arrived <- struct{}{}
+		if _, _ = io.Copy(io.Discard, r.Body); r.URL.Path == "/users/slow" {
+			time.Sleep(1100 * time.Millisecond) // the slow answer under test
+		}
+	})
+	r.apply("default", gradualDocuments("v1", "v2", "steps: [{ percent: 10 }]"))
+	r.command("r", rollout.CommandStart)
+	f.awaitRelease(nil, `"percent":10`)
+	body, client := io.Pipe()
+	go func() {
+		_, _ = client.Write(make([]byte, 100_000))
+		<-arrived
+		r.bodyOf("/users/slow", "x-release-tag", "r")
+		_ = client.Close()
+	}()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, r.url("/users/1"), body)
+	must(t, err)
+	request.Header.Set("x-release-tag", "r")
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	must(t, err)
+	must(t, response.Body.Close())
+	f.awaitRelease(nil, `"canary":{"requests":2,"errors":0,"slow":1}`)
 }
 
 // az1 leads the release, and tries a document in which it would be complete.

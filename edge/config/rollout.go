@@ -27,6 +27,9 @@ func (doc *draft) decodeRollout(s *rollout.Spec) {
 	o.optional("ready", "Healthy instances that each service needs before tags reach the release, and before each step.", intoNew(&s.Ready, decodeReady)).
 		otherwise("tags route at once, and a step needs one instance")
 	steps := decodeSteps(&s.Steps, o)
+	if steps.node != nil && len(s.Services) > rollout.MaxServices {
+		steps.reject(fmt.Sprintf("steps for %d services", len(s.Services)), fmt.Sprintf("at most %d services in a release with steps", rollout.MaxServices))
+	}
 	users := o.section("users", "Who gets the release without a tag.", func(o *object) { decodeUsers(&s.Users, o) })
 	analysis := o.section("analysis", "When the release is aborted, and when a step has passed.", func(o *object) { doc.decodeAnalysis(&s.Analysis, o) })
 	webhooks := mappings(o, "webhooks", &s.Webhooks, maxChecks, doc.decodeWebhook).doc("URLs that must answer with 2xx before the release continues.")
@@ -73,18 +76,12 @@ func decodeSteps(steps *[]rollout.Step, o *object) *key {
 		doc("Growing shares of users, from grayfed release start on; after the last step the release is the baseline.")
 }
 
-const (
-	cookiePrefix = "grayfed"
-	noClaims     = "claim, which needs verified identities, and this version checks no tokens"
-)
+const noClaims = "claim, which needs verified identities, and this version checks no tokens"
 
 func decodeUsers(u *rollout.Users, o *object) {
 	keys := mappings(o, "sticky_by", &u.StickyBy, maxUserKeys, decodeUserKey).notEmpty("an empty list", "at least one key").
 		otherwise("client_ip, or only the cookie of set_cookie").doc("What identifies a user; the first key that a request has is used, and a request without any gets the baseline.")
-	cookie := o.optional("set_cookie", "Gives visitors without any of the keys a cookie that identifies them.", func(o *object) {
-		// The cookie is set on all routes, so it must not replace one of an application.
-		o.text("name", &u.Cookie).or(cookiePrefix+"-user").doc("Name of the cookie, beginning with "+cookiePrefix+".").
-			check(func(name string) bool { return federation.ValidName(name) && strings.HasPrefix(name, cookiePrefix) }, "a name that begins with "+cookiePrefix)
+	cookie := o.optional("set_cookie", "Gives visitors without any of the keys the cookie "+rollout.VisitorCookie+", which identifies them.", func(o *object) {
 		o.duration("max_age", &u.CookieMaxAge, time.Minute, 400*24*time.Hour).or(30 * 24 * time.Hour).doc("How long browsers keep it.")
 	})
 	byAddress := slices.IndexFunc(u.StickyBy, func(k rollout.UserKey) bool { return k.ClientIP })

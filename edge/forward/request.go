@@ -52,6 +52,8 @@ type Input struct {
 	// Waited means that time has passed since Route was looked up, in the caller or in a queue.
 	// The route's plan may be outdated, and an endpoint gets less time than usual.
 	Waited bool
+	// Timed fills [Result.Latency], which costs two clock readings.
+	Timed bool
 }
 
 // Result is what happened to a request so far.
@@ -66,6 +68,8 @@ type Result struct {
 	Limit string
 	// UpstreamDuration is how long the last attempt waited for the response header.
 	UpstreamDuration time.Duration
+	// Latency is the time from the end of the request until the response header, with queue and retries.
+	Latency time.Duration
 }
 
 // NewRequest returns the state for all requests of an exchange.
@@ -97,6 +101,16 @@ func (r *Request) Decide() Reason {
 // Send makes attempts until one has a response or no retry is allowed. With OK, the
 // response header is in the exchange, and the caller pulls the body.
 func (r *Request) Send() Reason {
+	if !r.Timed {
+		return r.send()
+	}
+	began := time.Now()
+	reason := r.send()
+	r.Latency = r.latency(began)
+	return reason
+}
+
+func (r *Request) send() Reason {
 	if r.Waited {
 		r.reloadPlan()
 	}

@@ -17,7 +17,9 @@ type upload struct {
 	complete      bool  // the whole body had arrived before the current attempt
 	remaining     int64 // bytes that the transport has yet to pull; negative if unknown
 	service       *serviceState
+	timed         bool // see Input.Timed
 	// The transport pulls on another goroutine.
+	endedAt      atomic.Int64 // Unix nanoseconds, if timed; 0 before the end
 	endpointSlot atomic.Pointer[endpoint]
 	serviceSlot  atomic.Bool
 	stalled      atomic.Bool // the last pull of the current attempt got nothing from the client
@@ -61,8 +63,22 @@ func (r *Request) watchUpload() {
 	}
 	u.Body, u.remaining, u.service = request.Body, request.ContentLength, r.Route.service.serviceState
 	u.pulled.Store(false)
+	u.timed = r.Timed
+	u.endedAt.Store(0)
 	request.Body = u
 	r.setStreaming()
+}
+
+// latency returns how long the response header took after the request had arrived in full. It is 0 if
+// the request is still arriving. A slow client says nothing about the endpoint.
+func (r *Request) latency(began time.Time) time.Duration {
+	now := time.Now()
+	if r.upload.Body == nil {
+		return now.Sub(began)
+	} else if ended := r.upload.endedAt.Load(); ended != 0 {
+		return min(now.Sub(began), time.Duration(now.UnixNano()-ended))
+	}
+	return 0
 }
 
 // bodyBuffered reports whether the whole request has arrived and nothing of its body was
@@ -124,6 +140,9 @@ func (u *upload) Next() ([]byte, error) {
 		u.pulled.Store(true)
 	}
 	if u.remaining -= int64(len(piece)); u.remaining == 0 || errors.Is(err, io.EOF) {
+		if u.timed {
+			u.endedAt.CompareAndSwap(0, time.Now().UnixNano())
+		}
 		u.releaseEndpoint()
 		if u.releaseService() {
 			u.service.slotFreed(nil)

@@ -3,7 +3,6 @@ package gateway
 import (
 	"net/netip"
 	"runtime/debug"
-	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
@@ -18,8 +17,7 @@ type activeRequest struct {
 	filter.Request                  // the part that filters see
 	forward        *forward.Request // the part that forwarding owns
 
-	lane    lane.Request
-	latency time.Duration // until the response header, if the lane is measured
+	lane lane.Request
 
 	g       *Gateway
 	x       *exchange.Exchange
@@ -69,7 +67,7 @@ func (r *activeRequest) end() {
 	r.forward.Reset()
 	r.lane.Reset()
 	r.routing, r.route, r.match = nil, nil, route.Input{Header: r.match.Header}
-	r.tags, r.latency, r.explain, r.reply, r.reason = 0, 0, false, nil, forward.OK
+	r.tags, r.explain, r.reply, r.reason = 0, false, nil, forward.OK
 	r.replyBody.Set(nil)
 }
 

@@ -87,10 +87,8 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 		reply = r.decide()
 	}
 	if reply == nil {
+		r.forward.Timed = r.lane.Measured()
 		reply = r.replyFor(r.forward.Send())
-		if r.lane.Measured() {
-			r.latency = time.Since(x.Start)
-		}
 	}
 	if reply != nil {
 		r.writeReply(reply)
@@ -99,7 +97,7 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 		r.noteResult()
 		r.route.filters.Response(&r.Request)
 		r.addDecision()
-		r.lane.SetCookies(&r.Request)
+		r.lane.SetCookie(&r.Request)
 	}
 }
 
@@ -142,7 +140,7 @@ func (g *Gateway) Done(x *exchange.Exchange, err error) {
 	now := time.Now()
 	r.forward.Finish(err, now)
 	r.record(now.Sub(x.Start))
-	if r.latency > 0 {
+	if r.forward.Timed {
 		r.analyse(now)
 	}
 }

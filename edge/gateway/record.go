@@ -42,7 +42,7 @@ func (r *activeRequest) analyse(now time.Time) {
 	brokeOff := f.Failure != nil && f.Failure.Fault == exchange.FaultUpstream && !f.Failure.Timeout // a stream may be silent
 	o := lane.Outcome{Release: f.Release(), Failed: r.resultStatus() >= 500 || f.HidFailure || brokeOff}
 	if f.Retries == 0 {
-		o.Latency = r.latency
+		o.Latency = f.Latency
 	}
 	r.g.opts.Lanes.Observe(&r.lane, o, now)
 }

@@ -41,10 +41,32 @@ func members(header *exchange.Fields) iter.Seq[string] {
 	}
 }
 
+// isReserved reports whether a member's key has the edges' prefix in any spelling. Libraries decode and
+// trim keys, so a service could turn "%20grayfed%2Drelease" into a member that edges believe.
+func isReserved(member string) bool {
+	matched := 0
+	for i := 0; i < len(member) && member[i] != '=' && matched < len(memberPrefix); i++ {
+		c := member[i]
+		if c == '%' && i+2 < len(member) {
+			c, i = byte(parseHex(member[i+1:i+3])), i+2
+		}
+		if 'A' <= c && c <= 'Z' {
+			c += 'a' - 'A'
+		}
+		if c != memberPrefix[matched] {
+			matched = 0 // the prefix has its first letter only once
+		}
+		if c == memberPrefix[matched] {
+			matched++
+		}
+	}
+	return matched == len(memberPrefix)
+}
+
 func readBaggage(r *filter.Request) (b baggage) {
 	var tag string
 	for member := range members(&r.Request.Header) {
-		if !strings.HasPrefix(member, memberPrefix) {
+		if !isReserved(member) {
 			continue
 		}
 		b.isPresent = true
@@ -75,7 +97,7 @@ func readBaggage(r *filter.Request) (b baggage) {
 // parseHex returns 0 for anything but up to eight hexadecimal digits. Unlike strconv, it never allocates.
 func parseHex(text string) (n uint64) {
 	for i := range len(text) {
-		digit := strings.IndexByte("0123456789abcdef", text[i])
+		digit := strings.IndexByte("0123456789abcdef", text[i]|0x20)
 		if digit < 0 || i == 8 {
 			return 0
 		}
@@ -98,8 +120,8 @@ func writeBaggage(r *filter.Request, s *Request, to *Service) {
 			}
 		}
 		b = append(b, to.member...)
-		if s.user != 0 {
-			b = strconv.AppendUint(append(b, ","+memberUser+"="...), uint64(uint32(s.user)), 16)
+		if s.identity != 0 {
+			b = strconv.AppendUint(append(b, ","+memberUser+"="...), uint64(uint32(s.identity)), 16)
 		}
 	}
 	if !s.HasBaggage {
@@ -108,7 +130,7 @@ func writeBaggage(r *filter.Request, s *Request, to *Service) {
 		return
 	}
 	for member := range members(&r.Request.Header) {
-		if strings.HasPrefix(member, memberPrefix) {
+		if isReserved(member) {
 			continue
 		}
 		if len(b) > start {

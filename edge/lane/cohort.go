@@ -20,8 +20,8 @@ type cohort struct {
 
 func newCohort(r Release) cohort {
 	users := r.Spec.Users
-	if users.Cookie != "" {
-		users.StickyBy = append(slices.Clip(users.StickyBy), rollout.UserKey{Cookie: users.Cookie})
+	if users.CookieMaxAge > 0 {
+		users.StickyBy = append(slices.Clip(users.StickyBy), rollout.UserKey{Cookie: rollout.VisitorCookie})
 	}
 	return cohort{
 		Cohort: rollout.NewCohort(r.Spec.Name, r.Percent), Users: &users, name: r.Spec.Name,
@@ -70,7 +70,7 @@ func (c *cohort) side(r *filter.Request, s *Request) (side, uint64) {
 		return excluded, user
 	case matches(r, c.Always):
 		return canary, user
-	case user == 0 && (c.Cookie == "" || s.inner):
+	case user == 0 && (c.CookieMaxAge == 0 || s.inner):
 		return excluded, 0
 	case user == 0:
 		user = rollout.HashUser(s.giveCookie(c))
@@ -81,25 +81,23 @@ func (c *cohort) side(r *filter.Request, s *Request) (side, uint64) {
 	return baseline, user
 }
 
-// giveCookie notes that the response sets a cohort's cookie, and returns its value.
+// giveCookie notes that the response sets the visitor's cookie, and returns its value.
 func (s *Request) giveCookie(c *cohort) string {
 	if s.visitor == "" {
-		s.visitor = newVisitor(&s.visitorBuffer)
-	}
-	if !slices.ContainsFunc(s.setCookies, func(other *cohort) bool { return other.Cookie == c.Cookie }) {
-		s.setCookies = append(s.setCookies, c)
+		s.visitor, s.cookieAttributes = newVisitor(&s.visitorBuffer), c.attributes
 	}
 	return s.visitor
 }
 
-// SetCookies adds the cookies of a new visitor to the response.
-func (s *Request) SetCookies(r *filter.Request) {
-	for _, c := range s.setCookies {
-		start := len(r.Text)
-		r.Text = append(append(append(append(r.Text, c.Cookie...), '='), s.visitor...), c.attributes...)
-		if r.Request.Scheme == "https" {
-			r.Text = append(r.Text, "; Secure"...)
-		}
-		r.Response.Header.Add("Set-Cookie", exchange.View(r.Text[start:]))
+// SetCookie adds the cookie of a new visitor to the response.
+func (s *Request) SetCookie(r *filter.Request) {
+	if s.visitor == "" {
+		return
 	}
+	start := len(r.Text)
+	r.Text = append(append(append(r.Text, rollout.VisitorCookie+"="...), s.visitor...), s.cookieAttributes...)
+	if r.Request.Scheme == "https" {
+		r.Text = append(r.Text, "; Secure"...)
+	}
+	r.Response.Header.Add("Set-Cookie", exchange.View(r.Text[start:]))
 }

@@ -6,6 +6,7 @@
 package lane
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -43,7 +44,7 @@ type running struct {
 
 // measured is a service that a running release covers.
 type measured struct {
-	release  string
+	cohort   *cohort
 	meter    *rollout.Meter
 	slowOver time.Duration
 }
@@ -62,11 +63,11 @@ func (a *Assigner) SetReleases(releases []Release) {
 		a.running.Store(nil)
 		return
 	}
-	next := &running{measured: make(map[string]*measured)}
-	for _, r := range releases {
-		next.cohorts = append(next.cohorts, newCohort(r))
+	next := &running{cohorts: make([]cohort, len(releases)), measured: make(map[string]*measured)}
+	for i, r := range releases {
+		next.cohorts[i] = newCohort(r)
 		for service, meter := range r.Meters {
-			next.measured[service] = &measured{r.Spec.Name, meter, r.Spec.Analysis.SlowOver}
+			next.measured[service] = &measured{&next.cohorts[i], meter, r.Spec.Analysis.SlowOver}
 		}
 	}
 	a.running.Store(next)
@@ -78,22 +79,23 @@ type Request struct {
 	ReceivedID, Traceparent string
 	HasBaggage              bool
 
-	user          uint64 // see rollout.Request
-	inner         bool   // a service has sent it
-	visitor       string // the value of a new cookie
-	visitorBuffer [32]byte
-	setCookies    []*cohort
-	measured      *measured
-	calls         [2]pendingCall
+	user uint64 // for the measured release; see rollout.Request
+	// identity combines the user's keys of all releases, for later hops. One coarse key must not make all users one.
+	identity         uint64
+	inner            bool   // a service has sent it
+	visitor          string // the value of a new cookie
+	visitorBuffer    [32]byte
+	cookieAttributes string
+	measured         *measured
+	calls            [2]pendingCall
 }
 
-// Reset forgets the request, and keeps its memory.
+// Reset forgets the request.
 func (s *Request) Reset() {
 	for _, c := range s.calls {
 		c.end()
 	}
-	clear(s.setCookies)
-	*s = Request{setCookies: s.setCookies[:0]}
+	*s = Request{}
 }
 
 // Assign sets the request's tag, and the header fields that carry it to the service. An accepted tag
@@ -107,9 +109,6 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 	var carried baggage
 	if s.HasBaggage {
 		carried = readBaggage(r)
-	}
-	if trusts {
-		s.user = carried.user
 	}
 	isBlamed := false
 	switch {
@@ -125,7 +124,7 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 		isBlamed = dropper != nil
 	}
 	if now != nil && r.Tag.Accepted {
-		a.follow(r, s, now, to)
+		a.follow(r, s, now, to, carried.user)
 	} else if now != nil {
 		a.decide(r, s, now, to, isBlamed)
 	}
@@ -137,17 +136,24 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 	}
 }
 
-// follow finds the user of a request with a tag, and the meter that counts it. Without a key, a tester
-// or a monitor is known by its address, so that its errors count as one user's.
-func (a *Assigner) follow(r *filter.Request, s *Request, now *running, to *Service) {
-	if s.measured = now.measured[to.name]; s.user != 0 {
-		return
+// follow finds the user of a request with a tag, and the meter that counts it. Only services and trusted
+// proxies may name the user in the baggage. A tester or a monitor without a key is known by its address, so
+// that its errors count as one user's.
+func (a *Assigner) follow(r *filter.Request, s *Request, now *running, to *Service, carried uint64) {
+	_, fromInstance := (*a.addresses.Load())[r.Client]
+	if fromInstance || r.Client == r.Peer && r.Trusted || r.Client == "127.0.0.1" || r.Client == "::1" {
+		s.identity = carried
 	}
-	for i := 0; i < len(now.cohorts) && s.user == 0; i++ {
-		s.user = now.cohorts[i].user(r, true)
+	if s.identity == 0 {
+		for i := range now.cohorts {
+			s.identity = 31*s.identity + now.cohorts[i].user(r, true)
+		}
 	}
-	if _, fromInstance := (*a.addresses.Load())[r.Client]; s.user == 0 && !fromInstance {
-		s.user = rollout.HashUser(r.Client)
+	if s.identity == 0 && !fromInstance {
+		s.identity = rollout.HashUser(r.Client)
+	}
+	if s.measured = now.measured[to.name]; s.measured != nil {
+		s.user = cmp.Or(s.measured.cohort.user(r, true), s.identity)
 	}
 }
 
@@ -160,19 +166,15 @@ func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Servi
 	for i := range now.cohorts {
 		c := &now.cohorts[i]
 		side, user := c.side(r, s)
-		isMeasured := m != nil && m.release == c.name
-		if user != 0 && (s.user == 0 || isMeasured) {
-			s.user = user
-		}
-		if isMeasured && side != excluded {
-			s.measured = m
+		if s.identity = 31*s.identity + user; m != nil && m.cohort == c && side != excluded {
+			s.measured, s.user = m, user
 		}
 		if side == canary {
 			r.Text = append(append(r.Text, c.name...), ',')
 		}
 	}
 	// With a user's key the lane goes on without a tag. The address may also be a proxy's.
-	if fromInstance && !isBlamed && s.user == 0 {
+	if fromInstance && !isBlamed && s.identity == 0 {
 		a.service(owner).count(r, lost)
 	}
 	r.Tag = route.RequestTag{Value: route.Baseline, Accepted: true, Assigned: true}
@@ -196,7 +198,7 @@ type Outcome struct {
 
 // Observe counts a measured request for the analysis.
 func (a *Assigner) Observe(s *Request, o Outcome, now time.Time) {
-	if m := s.measured; o.Release == "" || o.Release == m.release {
+	if m := s.measured; o.Release == "" || o.Release == m.cohort.name {
 		m.meter.Observe(rollout.Request{Canary: o.Release != "", Failed: o.Failed, Slow: o.Latency > m.slowOver, User: s.user}, now.Sub(a.epoch))
 	}
 }

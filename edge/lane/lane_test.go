@@ -140,7 +140,7 @@ func TestWhoGetsTheRelease(t *testing.T) {
 func TestTagAndBaggageListTheReleases(t *testing.T) {
 	g := newRig(50, byUser, release("nobody", 0, byUser), release("s", 100, byUser))
 	r := g.send("web", outIP, true, "x-user: "+in, "baggage: a=1,grayfed-service=forged", "Baggage: b=2;p")
-	want := fmt.Sprintf("grayfed-release=r%%2Cs,grayfed-service=web,grayfed-user=%x,a=1,b=2;p", uint32(rollout.HashUser(in)))
+	want := fmt.Sprintf("grayfed-release=r%%2Cs,grayfed-service=web,grayfed-user=%x,a=1,b=2;p", uint32((31*31+31+1)*rollout.HashUser(in)))
 	if r.sent("x-release-tag") != "r,s" || r.sent("baggage") != want || r.Request.Request.Header.Count(exchange.FieldBaggage) != 1 || r.lane.Measured() {
 		t.Errorf("got %v, want the baggage %s", r.Request.Request.Header.All(), want)
 	}
@@ -148,16 +148,16 @@ func TestTagAndBaggageListTheReleases(t *testing.T) {
 	if r := idle.send("web", inIP, true, "baggage: a=1,  b=2"); r.sent("x-release-tag") != "" || r.sent("baggage") != "a=1,  b=2" {
 		t.Errorf("without a release: %v", r.Request.Request.Header.All())
 	}
-	if r := idle.send("web", inIP, false, "baggage: grayfed-release=r"); r.Request.Request.Header.Len() != 0 {
+	if r := idle.send("web", inIP, false, "baggage: grayfed-release=r,+%20Grayfed%2Drelease=r,g%67rayfed%2duser=1"); r.Request.Request.Header.Len() != 0 {
 		t.Errorf("from a client that may not choose: %v", r.Request.Request.Header.All())
 	}
 }
 
 func TestVisitorsGetACookie(t *testing.T) {
-	users := rollout.Users{StickyBy: []rollout.UserKey{{Header: "x-user"}}, Cookie: "grayfed-user", CookieMaxAge: time.Hour}
+	users := rollout.Users{StickyBy: []rollout.UserKey{{Header: "x-user"}}, CookieMaxAge: time.Hour}
 	g, sides := newRig(50, users, release("nobody", 0, users)), make(map[string]bool)
 	cookies := func(r *request) []exchange.Field {
-		r.lane.SetCookies(&r.Request)
+		r.lane.SetCookie(&r.Request)
 		return r.Response.Header.All()
 	}
 	for range 64 {
@@ -172,7 +172,7 @@ func TestVisitorsGetACookie(t *testing.T) {
 	if len(sides) != 2 || cookies(g.send("orders", inIP, true, "x-user: "+in)) != nil {
 		t.Errorf("visitors got %v, or a user with a key got a cookie", sides)
 	}
-	users.Cookie = ""
+	users.CookieMaxAge = 0
 	if r := newRig(99, users).send("orders", inIP, true); r.Tag.Value != "baseline" || r.lane.Measured() || cookies(r) != nil {
 		t.Errorf("without set_cookie a visitor gets %+v", r.Tag)
 	}
@@ -224,10 +224,18 @@ func TestServicesThatDropTheTagAreNamed(t *testing.T) {
 func TestErrorsOfATesterCountAsOneUser(t *testing.T) {
 	g := newRig(50, byUser)
 	for n := range 10 {
-		g.Observe(&g.send("orders", outIP, true, "x-release-tag: r").lane, lane.Outcome{Release: "r", Failed: true}, time.Now().Add(time.Duration(n)*100*time.Millisecond))
+		g.Observe(&g.send("orders", outIP, true, fmt.Sprintf("baggage: grayfed-release=r,grayfed-user=%d", n+1)).lane, lane.Outcome{Release: "r", Failed: true}, time.Now().Add(time.Duration(n)*100*time.Millisecond))
 	}
 	if got := g.meter.Flush(50, 0).Windows[0].Errors.Canary; got != 1 {
 		t.Errorf("%d errors count", got)
+	}
+}
+
+func TestCoarseKeyOfAnotherReleaseKeepsUsersApart(t *testing.T) {
+	g := newRig(50, byUser)
+	g.SetReleases([]lane.Release{release("a", 1, rollout.Users{StickyBy: []rollout.UserKey{{ClientIP: true}}}), release("r", 0, byUser), release("z", 1, rollout.Users{})})
+	if a, b := g.send("web", outIP, true, "x-user: a"), g.send("web", outIP, true, "x-user: b"); a.sent("baggage") == b.sent("baggage") {
+		t.Errorf("both users have %s", a.sent("baggage"))
 	}
 }
 
@@ -244,7 +252,7 @@ func TestObserve(t *testing.T) {
 var browser = []string{"user-agent: Mozilla/5.0", "accept: */*", "accept-language: en", "cookie: theme=dark; session=0af7651916cd43dd8448eb211c80319c"}
 
 func TestAssignAllocatesNothing(t *testing.T) {
-	users := rollout.Users{StickyBy: []rollout.UserKey{{Cookie: "session"}}, Cookie: "grayfed-user"}
+	users := rollout.Users{StickyBy: []rollout.UserKey{{Cookie: "session"}}, CookieMaxAge: time.Hour}
 	g := newRig(50, users, release("s", 100, users))
 	for _, lines := range [][]string{browser, nil, {"baggage: a=b,grayfed-release=r%2Cs,grayfed-user=zz,grayfed-service=web"}, {"x-release-tag: r", "traceparent: " + strings.Repeat("0", 55)}} {
 		r, header := newRequest(inIP), fields(lines...)
@@ -252,7 +260,7 @@ func TestAssignAllocatesNothing(t *testing.T) {
 			r.prepare(true, header)
 			r.Response.Header.Reset()
 			g.Assign(&r.Request, &r.lane, g.services["orders"], true)
-			r.lane.SetCookies(&r.Request)
+			r.lane.SetCookie(&r.Request)
 			g.Observe(&r.lane, lane.Outcome{Failed: true}, r.Start)
 		}); n > 0 {
 			t.Errorf("%q: %g allocations", lines, n)

@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/grayfed/grayfed/edge/api"
+	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/rollout"
 )
@@ -20,20 +21,20 @@ import (
 const (
 	// confirmWait is how long the answer to an abort waits for etcd. The abort itself does not.
 	confirmWait = 250 * time.Millisecond
-	// maxTagLength bounds the names of all releases in progress, in bytes. One user may be in all of
-	// them, and servers limit the size of a header.
-	maxTagLength = 2000
+	// maxOwnNames bounds the names of one workspace's releases in progress, in bytes. One user may be in
+	// all of them, and the other workspaces need their part of the tag.
+	maxOwnNames = route.MaxTagLength / 2
 )
 
 // Spec returns a release's document. If only a state is left of the release, it returns a document
-// without steps and workspace. Otherwise the error is an [*api.Problem].
+// without steps. Otherwise the error is an [*api.Problem].
 func (m *Manager) Spec(name string) (*rollout.Spec, error) {
 	v := m.view.Load()
 	if spec := v.specs[name]; spec != nil {
 		return spec, nil
 	}
 	if s, exists := v.states[name]; exists && (s.Phase().InProgress() || v.overrides(name) != nil || s.Phase() == rollout.Aborted && m.opts.Now().Sub(s.Latest().Time) < time.Hour) {
-		return &rollout.Spec{Release: &federation.Release{Name: name, Services: s.Run.Services, Fallback: federation.Strict}}, nil
+		return &rollout.Spec{Release: &federation.Release{Name: name, Services: s.Run.Services, Fallback: federation.Strict}, Workspace: s.Run.Workspace}, nil
 	}
 	return nil, m.undeclared(name)
 }
@@ -123,10 +124,12 @@ func (v *view) obstacle(spec *rollout.Spec) string {
 	if rival, service := rollout.Rival(spec, v.states); rival != "" {
 		return fmt.Sprintf("release %s of the same service %s is %s; abort that one, or wait until it is complete", rival, service, v.states[rival].Phase())
 	}
-	length, isNew := len(spec.Name), false
+	length, own, isNew := len(spec.Name), len(spec.Name), false
 	for name, s := range v.states {
 		if s.Phase().InProgress() && name != spec.Name {
-			length += len(name) + 1
+			if length += len(name) + 1; s.Run.Workspace == spec.Workspace {
+				own += len(name) + 1
+			}
 		}
 	}
 	for service, selector := range spec.Services {
@@ -135,8 +138,8 @@ func (v *view) obstacle(spec *rollout.Spec) string {
 	switch {
 	case !isNew:
 		return "its subsets are the baselines already"
-	case length > maxTagLength:
-		return fmt.Sprintf("the names of all releases in progress would take more than %d bytes of x-release-tag; wait until some have ended", maxTagLength)
+	case length > route.MaxTagLength || own > maxOwnNames:
+		return fmt.Sprintf("the names of releases in progress may take %d bytes of x-release-tag, and %d in one workspace; wait until some have ended", route.MaxTagLength, maxOwnNames)
 	}
 	return ""
 }

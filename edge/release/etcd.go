@@ -38,6 +38,9 @@ func (m *Manager) update(ctx context.Context, name string, rivals bool, decide f
 			return err
 		}
 		if _, differs := stored.States[name].Merge(next); differs {
+			if err := next.Validate(m.opts.Now()); err != nil {
+				return stateProblem("the state of release " + name + " cannot be stored: " + err.Error())
+			}
 			err = m.opts.Store.Put(ctx, stored, next)
 		}
 		switch {

@@ -69,9 +69,12 @@ func digestOf(s rollout.State) uint64 {
 }
 
 func (m *Manager) send(edge string, msg message) {
-	if data, err := json.Marshal(msg); err == nil {
-		m.opts.Send(edge, data)
+	data, err := json.Marshal(msg)
+	if err != nil {
+		m.opts.Log.Error("message about releases cannot be encoded; this is a bug", "error", err)
+		return
 	}
+	m.opts.Send(edge, data)
 }
 
 func (m *Manager) ownStatus(v *view) status {
@@ -90,9 +93,9 @@ func (m *Manager) sendStatus() {
 	}
 }
 
-// sendAbort sends only the abort of a state, which usually fits into one packet.
+// sendAbort sends only the abort of a state, which fits into one packet.
 func (m *Manager) sendAbort(s rollout.State) {
-	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort, Revoked: s.Revoked}}})
+	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort}}})
 }
 
 // abort puts an aborted state into effect at all edges, and has it written to etcd.
@@ -135,7 +138,9 @@ func (m *Manager) Receive(edge string, data []byte) {
 
 // receiveStatus notes an edge's status, and sends it all states if it has others.
 func (m *Manager) receiveStatus(edge string, s status) {
-	if len(s.Documents) > maxStates || len(s.LostTags) > maxLostTags || slices.ContainsFunc(s.LostTags, func(l api.LostTags) bool { return len(l.Service) > 2*federation.MaxNameLength }) {
+	if len(s.Documents) > maxStates || len(s.LostTags) > maxLostTags || slices.ContainsFunc(s.LostTags, func(l api.LostTags) bool {
+		return len(l.Service) > 2*federation.MaxNameLength || l.Last.Location() != time.UTC
+	}) {
 		return
 	}
 	v := m.view.Load()

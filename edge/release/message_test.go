@@ -150,6 +150,7 @@ func FuzzReceive(f *testing.F) {
 	for _, seed := range source.sent {
 		f.Add(seed)
 	}
+	f.Add([]byte(`{"status":{"lost_tags":[{"service":"a","last":"9000-01-01T00:00:00+24:00"}]}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := newRig(t, "a")
 		r.merge(running)

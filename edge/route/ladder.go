@@ -92,8 +92,14 @@ func (r Reason) String() string {
 	return reasonNames[r]
 }
 
+// MaxTagLength is the longest tag, in bytes. It travels twice, and servers limit the size of a header.
+const MaxTagLength = 2000
+
 // ValidTag reports whether a tag is well formed: names of releases, separated by commas.
 func ValidTag(tag string) bool {
+	if len(tag) > MaxTagLength {
+		return false
+	}
 	for more := true; more; {
 		var name string
 		if name, tag, more = nextName(tag); !federation.ValidName(name) {

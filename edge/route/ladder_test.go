@@ -11,7 +11,7 @@ import (
 func TestValidTag(t *testing.T) {
 	for tag, want := range map[string]bool{
 		"v2-beta": true, "2": true, "a.b_c-d": true, strings.Repeat("a", 128): true,
-		"": false, "-v2": false, "v2 beta": false, "v2,": false, ",v2": false, "v2,,v3": false, "v2,v3": true, "v2 , v3": true, "v2\x00": false, "vé": false, strings.Repeat("a", 129): false,
+		"": false, "-v2": false, "v2 beta": false, "v2,": false, strings.Repeat("a,", 1000) + "a": false, ",v2": false, "v2,,v3": false, "v2,v3": true, "v2 , v3": true, "v2\x00": false, "vé": false, strings.Repeat("a", 129): false,
 	} {
 		if got := route.ValidTag(tag); got != want {
 			t.Errorf("ValidTag(%q) = %v", tag, got)

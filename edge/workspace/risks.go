@@ -69,6 +69,9 @@ func (p *planner) checkBaseline(plan *api.Plan, ref config.Ref, before, after ro
 // checkRelease returns the problems of a new or changed release, and adds its risks and warnings to the plan.
 func (p *planner) checkRelease(plan *api.Plan, ref config.Ref, spec *rollout.Spec, states map[string]rollout.State) (problems config.Problems) {
 	old, state := specOf(p.before, ref), states[spec.Name]
+	if owner := state.Owner(); owner != "" && owner != p.workspace {
+		return config.Problems{p.problemAt(ref, "metadata.name", fmt.Sprintf("release %s, which still decides where requests of workspace %s go", federation.Quote(spec.Name), owner), "another name")}
+	}
 	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
 		selector := spec.Services[service]
 		if versions := p.unmatched(service, selector); versions != "" && len(spec.Steps) > 0 && (old == nil || len(old.Steps) == 0 || !old.Services[service].Equal(selector)) {
@@ -91,7 +94,7 @@ func (p *planner) checkRelease(plan *api.Plan, ref config.Ref, spec *rollout.Spe
 			"one release in progress for each service; abort one, or wait until it is complete"))
 	case state.Outdated(spec):
 		warn("spec.services", "other instances", "the same ones, or the release begins again at its first step")
-	case old != nil && state.Latest().Percent > 0 && (!slices.Equal(old.Users.StickyBy, spec.Users.StickyBy) || old.Users.Cookie != spec.Users.Cookie):
+	case old != nil && state.Latest().Percent > 0 && (!slices.Equal(old.Users.StickyBy, spec.Users.StickyBy) || (old.Users.CookieMaxAge > 0) != (spec.Users.CookieMaxAge > 0)):
 		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskMovedUsers, FileProblem: api.FileProblem(p.problemAt(ref, "spec.users",
 			"other keys for users "+now, "the same keys until it has ended, or users change sides"))})
 	}

@@ -29,7 +29,7 @@ func (s State) Promotions() []Promotion {
 }
 
 func (s State) isRevoked(p Promotion) bool {
-	return slices.ContainsFunc(s.Revoked, p.Started.Equal) || s.aborted() && p.Started.Equal(s.Run.Started) && p.Started.After(s.Abort.Knew)
+	return s.Abort != nil && slices.ContainsFunc(s.Abort.Revoked, p.Started.Equal) || s.aborted() && p.Started.Equal(s.Run.Started) && p.Started.After(s.Abort.Knew)
 }
 
 // newestOfEachService drops the promotions that a later one in the list has replaced.

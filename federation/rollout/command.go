@@ -79,8 +79,12 @@ func (s State) Start(spec *Spec, by Cause) State {
 		started = later(started, s.Abort.Covers.Add(1))
 	}
 	next.Release = spec.Name
+	subsets := spec.Services
+	if phase == Idle { // it may have any number of services
+		subsets = nil
+	}
 	next.Run = Run{
-		Started: started, Services: spec.Services, Measured: later(by.Time, s.Run.Measured.Add(1)), StepBegan: by.Time,
+		Workspace: spec.Workspace, Started: started, Services: subsets, Measured: later(by.Time, s.Run.Measured.Add(1)), StepBegan: by.Time,
 		Promotions: newestOfEachService(s.Promotions()), History: next.Run.History,
 	}
 	return next
@@ -156,13 +160,14 @@ func (s State) Follow(spec *Spec, by Cause) (State, bool) {
 // run that it judged. An operator's abort also ends the runs that this edge has not learned of, and takes
 // back a complete run if the document selects its subsets.
 func (s State) Aborted(spec *Spec, by Cause) State {
-	next, abort := s, Abort{Covers: s.Run.Started, Knew: s.Run.Started, Services: spec.Services, Automatic: by.Client == ""}
+	next, abort := s, Abort{Covers: s.Run.Started, Knew: s.Run.Started, Subsets: hashSubsets(spec.Services), Automatic: by.Client == ""}
 	if s.covered() {
 		abort.Covers = s.Abort.Covers.Add(1)
 	}
 	if !abort.Automatic {
-		abort.Covers, next.Revoked = later(abort.Covers.Add(1), by.Time), union(s.Revoked, s.revocable(spec))
+		abort.Covers = later(abort.Covers.Add(1), by.Time)
 	}
+	abort.Revoked = s.revocable(spec, abort.Automatic)
 	by.Reason = cmp.Or(by.Reason, "aborted on request")
 	abort.Change = Change{Generation: s.Generation + 1, Action: string(CommandAbort), Phase: Aborted, Cause: by}
 	next.Release, next.Abort = spec.Name, &abort
@@ -174,8 +179,8 @@ func (s State) Aborted(spec *Spec, by Cause) State {
 	return next
 }
 
-// revocable returns the starts of the runs whose promotions an operator's abort is meant for.
-func (s State) revocable(spec *Spec) (starts []time.Time) {
+// revocable returns the starts of the runs whose promotions are revoked after an abort.
+func (s State) revocable(spec *Spec, automatic bool) (starts []time.Time) {
 	subsets := make(map[int64]map[string]federation.Selector) // of the complete runs
 	for _, p := range s.Run.Promotions {
 		run := p.Started.UnixNano()
@@ -185,7 +190,7 @@ func (s State) revocable(spec *Spec) (starts []time.Time) {
 		subsets[run][p.Service] = p.Baseline
 	}
 	isKept := func(run time.Time) bool {
-		return subsets[run.UnixNano()] != nil && !SameSubsets(subsets[run.UnixNano()], spec.Services)
+		return automatic || subsets[run.UnixNano()] != nil && !SameSubsets(subsets[run.UnixNano()], spec.Services)
 	}
 	for _, p := range s.Run.Promotions {
 		if !isKept(p.Started) || s.isRevoked(p) {
@@ -195,7 +200,7 @@ func (s State) revocable(spec *Spec) (starts []time.Time) {
 	if !s.Run.Started.IsZero() && !isKept(s.Run.Started) { // it may be completing at another edge
 		starts = append(starts, s.Run.Started)
 	}
-	return starts
+	return slices.CompactFunc(starts, time.Time.Equal)
 }
 
 // Rival returns another release in progress that covers one of the services, or "".

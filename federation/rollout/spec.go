@@ -7,8 +7,11 @@
 package rollout
 
 import (
+	"encoding/json"
 	"maps"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/grayfed/grayfed/federation"
 )
@@ -40,10 +43,12 @@ type Users struct {
 	StickyBy []UserKey
 	// Always and Never override the percentage. Never wins.
 	Always, Never Match
-	// Cookie, if set, is given to visitors without any key, and then identifies them.
-	Cookie       string
+	// CookieMaxAge, unless it is 0, gives visitors without any key a [VisitorCookie] that lasts this long.
 	CookieMaxAge time.Duration
 }
+
+// VisitorCookie identifies a visitor for all releases. It is set on all routes, so no document may choose its name.
+const VisitorCookie = "grayfed-user"
 
 // UserKey is a part of a request that identifies a user. One field is set.
 type UserKey struct {
@@ -152,4 +157,9 @@ func (s *Spec) PercentAfter(percent float64) float64 {
 // SameSubsets reports whether two releases select the same instances of the same services.
 func SameSubsets(a, b map[string]federation.Selector) bool {
 	return maps.EqualFunc(a, b, federation.Selector.Equal)
+}
+
+func hashSubsets(subsets map[string]federation.Selector) uint64 {
+	data, _ := json.Marshal(subsets) // it sorts the keys, and never fails here
+	return xxhash.Sum64(data)
 }

@@ -39,13 +39,12 @@ type State struct {
 	Generation uint64 `json:"generation"`
 	Run        Run    `json:"run,omitzero"`
 	Abort      *Abort `json:"abort,omitempty"`
-	// Revoked has the starts of the latest runs that operators have aborted, in order. Their promotions
-	// do not count, even if a later run has taken them over.
-	Revoked []time.Time `json:"revoked,omitempty"`
 }
 
 // Run is the progress of a release since its last start.
 type Run struct {
+	// Workspace had the document at the start. It is empty for documents in files.
+	Workspace string `json:"workspace,omitempty"`
 	// Started is the time of the start. It is later than every abort that the starting edge knew.
 	Started time.Time `json:"started"`
 	// Services are the subsets that are being released, and Measured is since when. A document that
@@ -64,8 +63,11 @@ type Abort struct {
 	Change
 	// Covers ends all runs that were started at this time or before.
 	Covers time.Time `json:"covers"`
-	// Services are the subsets that the document had. Tags reach other subsets again.
-	Services map[string]federation.Selector `json:"services"`
+	// Subsets is a hash of the subsets that the document had. Tags reach other subsets again.
+	Subsets uint64 `json:"subsets"`
+	// Revoked has the starts of complete runs that operators have taken back. Their promotions do not
+	// count, even if a later run has taken them over.
+	Revoked []time.Time `json:"revoked,omitempty"`
 	// Knew is the start of the newest run that the aborting edge knew.
 	Knew time.Time `json:"knew"`
 	// Automatic is set for a decision of the edges. It does not undo a completion: it may come from a
@@ -99,8 +101,10 @@ const (
 	// MaxHistory is how many changes a state keeps.
 	MaxHistory = 40
 	// MaxText is the longest reason or author, in bytes.
-	MaxText    = 500
-	maxRevoked = 8
+	MaxText = 500
+	// MaxServices is how many services a release with steps may have.
+	MaxServices = 100
+	maxRunSize  = 512 << 10 // bytes of JSON; etcd takes three times as much
 )
 
 // last returns the run's newest change.
@@ -150,7 +154,7 @@ func (s State) History() []Change {
 
 // Outdated reports whether the document selects other instances than the state is about.
 func (s State) Outdated(spec *Spec) bool {
-	return s.Phase() != Idle && !SameSubsets(spec.Services, s.Run.Services) && (!s.aborted() || !SameSubsets(spec.Services, s.Abort.Services))
+	return s.Phase() != Idle && !SameSubsets(spec.Services, s.Run.Services) && (!s.aborted() || hashSubsets(spec.Services) != s.Abort.Subsets)
 }
 
 // Percent returns the share of users in the release's cohort. It is 0 unless the release is in
@@ -188,8 +192,7 @@ func (s State) Merge(other State) (merged State, changed bool) {
 	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), breakTie(a.Change, b.Change, a, b)) < 0) {
 		merged.Abort, changed = b, true
 	}
-	merged.Revoked = union(s.Revoked, other.Revoked)
-	return merged, changed || merged.Generation != s.Generation || !slices.EqualFunc(merged.Revoked, s.Revoked, time.Time.Equal)
+	return merged, changed || merged.Generation != s.Generation
 }
 
 // breakTie orders the results of two changes. Mostly they are the same change, whose edge and time in
@@ -205,12 +208,6 @@ func isSame(a, b Change) bool {
 	return a.Generation == b.Generation && a.Action == b.Action && a.Edge == b.Edge && a.Time.Equal(b.Time)
 }
 
-// union returns the latest times of two lists, in order.
-func union(a, b []time.Time) []time.Time {
-	all := slices.CompactFunc(slices.SortedFunc(slices.Values(slices.Concat(a, b)), time.Time.Compare), time.Time.Equal)
-	return all[max(0, len(all)-maxRevoked):]
-}
-
 // compareJSON orders any two values, so that all edges choose the same one.
 func compareJSON(a, b any) int {
 	x, _ := json.Marshal(a) // valid states always encode
@@ -222,12 +219,12 @@ func compareJSON(a, b any) int {
 // grow with now, so an operator can always continue above a forged value.
 func (s State) Validate(now time.Time) error {
 	limit, history := now.AddDate(10, 0, 0), s.Run.History
-	times := append([]time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}, s.Revoked...)
+	times := []time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}
 	if s.Abort != nil {
-		history, times = append(slices.Clip(history), s.Abort.Change), append(times, s.Abort.Covers, s.Abort.Knew)
+		history, times = append(slices.Clip(history), s.Abort.Change), append(append(times, s.Abort.Covers, s.Abort.Knew), s.Abort.Revoked...)
 	}
 	for _, p := range s.Run.Promotions {
-		times = append(times, p.Time)
+		times = append(times, p.Time, p.Started)
 	}
 	for i, c := range history {
 		times = append(times, c.Time)
@@ -248,6 +245,13 @@ func (s State) Validate(now time.Time) error {
 		return fmt.Errorf("%d changes, allowed 1 to %d", len(history), MaxHistory)
 	case s.Generation > uint64(limit.UnixNano()) || slices.ContainsFunc(times, limit.Before):
 		return errors.New("a generation or a time is implausibly high")
+	case slices.ContainsFunc(times, func(t time.Time) bool { return t.Location() != time.UTC }): // some offsets cannot be encoded again
+		return errors.New("a time is not in UTC")
+	case len(s.Run.Services) > MaxServices || len(s.Run.Promotions) > 4*MaxServices || s.Abort != nil && len(s.Abort.Revoked) > 4*MaxServices+1:
+		return errors.New("too many services")
+	}
+	if data, err := json.Marshal(s.Run); err != nil || len(data) > maxRunSize {
+		return fmt.Errorf("its selectors take more than %d bytes", maxRunSize)
 	}
 	return nil
 }
@@ -255,7 +259,20 @@ func (s State) Validate(now time.Time) error {
 // keepFor is how long the state of a release outlives its last change, if its document is gone.
 const keepFor = 30 * 24 * time.Hour
 
+// Owner returns the workspace that the release's name must stay with, or "". That is so while its state
+// decides where requests go.
+func (s State) Owner() string {
+	if s.Phase().InProgress() || s.hasUnsettled() {
+		return s.Run.Workspace
+	}
+	return ""
+}
+
+func (s State) hasUnsettled() bool {
+	return slices.ContainsFunc(s.Promotions(), func(p Promotion) bool { return !p.Settled })
+}
+
 // Expired reports whether the state may be forgotten if no document declares the release.
 func (s State) Expired(now time.Time) bool {
-	return now.Sub(s.Latest().Time) > keepFor && !slices.ContainsFunc(s.Promotions(), func(p Promotion) bool { return !p.Settled })
+	return now.Sub(s.Latest().Time) > keepFor && !s.hasUnsettled()
 }

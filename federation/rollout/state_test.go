@@ -297,6 +297,9 @@ func FuzzState(f *testing.F) {
 	}
 	f.Add([]byte(`{"release":"r","generation":1,"run":{"services":{"users":{"version":"v2"}},"history":[{"phase":"running"}]}}`))
 	f.Add([]byte(`{"release":"r","generation":1,"run":{"history":[{"phase":"aborted"}]}}`))
+	for _, revoked := range []string{"2026-01-01T00:00:00+24:00", "2035-01-01T00:00:00Z"} {
+		f.Add([]byte(`{"release":"r","generation":1,"abort":{"phase":"aborted","revoked":["` + revoked + `"]}}`))
+	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var forged State
 		if json.Unmarshal(data, &forged) != nil || forged.Validate(noon) != nil {
@@ -306,10 +309,17 @@ func FuzzState(f *testing.F) {
 			forged.Hold(spec, Facts{Now: noon})
 		}
 		forged.Closed(spec, true)
+		if _, err := json.Marshal(forged); err != nil {
+			t.Fatal(err)
+		}
 		aborted := merged(forged, forged.Aborted(spec, operatorAt(1)))
 		started := merged(aborted, aborted.Start(spec, operatorAt(2)))
 		if err := started.Validate(noon.Add(time.Minute)); aborted.Phase() != Aborted || started.Phase() != Waiting || err != nil {
 			t.Fatalf("%s, then %s: %v", aborted.Phase(), started.Phase(), err)
+		}
+		complete := started.Advance(100, baselinesOf("v1"), operatorAt(3))
+		if s := merged(complete.Aborted(spec, operatorAt(4)), forged); baselinesOf("v1", s).Of("users").Version == "v2" {
+			t.Fatalf("a complete release cannot be taken back: %+v", s)
 		}
 	})
 }
