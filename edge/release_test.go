@@ -207,6 +207,7 @@ func TestReleaseFromStartToBaseline(t *testing.T) {
 	a.apply("default", gradualDocuments("v2", "v2", keys))
 	f.awaitRelease(nil, `"generation":7`, `"warnings":[]`)
 	a.refuses("default", api.ActionApply, documents, api.ProblemRisk, "found version=v1, which release r replaced by version=v2")
+	a.refuses("default", api.ActionRollback, api.Proposal{}, api.ProblemRisk, "older-baseline")
 	documents.Accept = []api.RiskKind{api.RiskOlderBaseline}
 	a.change("default", api.ActionApply, documents)
 	must(t, sides(f.edges, 0, "", "v1"))
@@ -306,6 +307,7 @@ func TestDocumentChangesDuringARelease(t *testing.T) {
 	f.awaitRelease(nil, `"percent":10`)
 	a.command("r", rollout.CommandPromote)
 	f.awaitSides(60, "v2", "v1")
+	a.refuses("default", api.ActionApply, proposal(gradualDocuments("v2", "v2", steps)), api.ProblemRisk, "skipped-steps")
 	a.refuses("default", api.ActionApply, proposal(strings.Replace(releaseDocument("r", "users", "v2", steps), "x-user", "x-id", 1)), api.ProblemRisk, "moved-users")
 
 	a.apply("default", releaseDocument("r", "users", "v3", steps))
@@ -325,6 +327,28 @@ func TestDocumentChangesDuringARelease(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestAbortOfACompleteReleaseCausesNoOutage(t *testing.T) {
+	f := startFleet(t, 1)
+	r := f.edges[0]
+	f.serve(0, "users", "v2", nil)
+	r.apply("default", gradualDocuments("v1", "v2", "steps: [{ percent: 10 }]"))
+	r.command("r", rollout.CommandStart)
+	f.awaitRelease(nil, `"percent":10`)
+	r.command("r", rollout.CommandPromote)
+
+	// A trial that names the new baseline settles nothing, because it may be reverted.
+	r.begin("default", api.ActionApply, trialOf(gradualDocuments("v2", "v2", "steps: [{ percent: 10 }]"), time.Hour))
+	f.awaitRelease(nil, `"phase":"complete"`, `"warnings":[]`)
+	r.ends("default", r.begin("default", api.ActionRollback, api.Proposal{}), federation.GenerationReverted, "")
+
+	r.command("r", rollout.CommandAbort)
+	f.awaitRelease(nil, `"phase":"aborted"`, `"still_baseline":true`, "the old baseline of users (version=v1) has no healthy instance; abort --force")
+	must(t, sides(f.edges, 0, "", "v2"))
+	f.serve(0, "users", "v1", nil)
+	r.command("r", rollout.CommandAbort)
+	f.awaitSides(0, "", "v1")
 }
 
 // An upload ends only after another request has had its slow answer.

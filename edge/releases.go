@@ -13,6 +13,7 @@ import (
 func (e *Edge) newReleases(context.Context) error {
 	e.releases = release.New(release.Options{
 		Bootstrap: e.bootstrap, Store: e.releaseStates, Federation: releaseFederation{e}, Catalog: e.catalog, Lanes: e.lanes,
+		Tentative: func() bool { return e.workspaces != nil && e.workspaces.Tentative() },
 		Route: func(states federation.ReleaseStates, services []*federation.Service, releases []*federation.Release) {
 			e.forwarder.SetReleaseStates(states)
 			e.monitor.SetLanes(services, releases)

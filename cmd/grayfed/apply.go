@@ -33,6 +33,7 @@ accepts them. Otherwise, and with --yes, --accept must name each kind:
 
   older-baseline   a Service document brings back a baseline that a release has replaced
   no-instances     a release with steps selects none of a service's instances
+  skipped-steps    a Service document names the subset of a release in progress as its baseline
   moved-users      a release in progress identifies users differently, so some change sides
 
 In a Git checkout without local changes to the files, the history records the last commit.
@@ -49,8 +50,7 @@ In a Git checkout without local changes to the files, the history records the la
 	command.Flags().BoolVar(&c.KeepOnTimeout, "keep-on-timeout", false, "keep the change even if some edges do not confirm it in time")
 	command.Flags().StringVar(&c.Commit, "commit", "", "Git commit of the files (default: the last one of their checkout)")
 	command.Flags().StringVar(&c.commitTime, "commit-time", "", "time of that commit, in RFC 3339")
-	command.Flags().Var((*riskKinds)(&c.Accept), "accept", "kind of risk to accept; may be repeated")
-	completeWords(command, "accept", knownRisks()...)
+	c.registerAccept(command)
 	complete(command, "commit", cobra.NoFileCompletions)
 	complete(command, "commit-time", cobra.NoFileCompletions)
 	return c.attachTo(command)
@@ -82,7 +82,8 @@ func newRollbackCommand() *cobra.Command {
 		Short: "Go back to earlier documents on all edges",
 		Long: `Makes the documents of an earlier generation the newest one. Without GENERATION, it takes back
 the newest change, also one that is still in progress. Secrets stay as they are.
-A rollback is kept even if some edges do not confirm it in time.
+A rollback is kept even if some edges do not confirm it in time. If it brings back a baseline that
+a release has replaced, it asks first, or needs --accept older-baseline.
 
 ` + changeExitCodes,
 		Example:           "  grayfed rollback\n  grayfed rollback 7 --workspace shop --dry-run",
@@ -99,6 +100,7 @@ A rollback is kept even if some edges do not confirm it in time.
 		},
 	}
 	c.registerRollout(command)
+	c.registerAccept(command)
 	return c.attachTo(command)
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 )
@@ -14,7 +16,12 @@ import (
 type riskKinds []api.RiskKind
 
 func knownRisks() []string {
-	return []string{string(api.RiskOlderBaseline), string(api.RiskNoInstances), string(api.RiskMovedUsers)}
+	return collect(api.RiskKinds(), func(kind api.RiskKind) string { return string(kind) })
+}
+
+func (c *change) registerAccept(command *cobra.Command) {
+	command.Flags().Var((*riskKinds)(&c.Accept), "accept", "kind of risk to accept; may be repeated")
+	completeWords(command, "accept", knownRisks()...)
 }
 
 // String implements the flag.
@@ -44,7 +51,7 @@ func kindsOf(risks []api.Risk) riskKinds {
 // unaccepted returns the kinds of risks for which the edge would refuse the change.
 func (c *change) unaccepted(risks []api.Risk) (kinds riskKinds) {
 	for _, kind := range kindsOf(risks) {
-		if c.action == api.ActionApply && !slices.Contains(c.Accept, kind) {
+		if kind.Blocks(c.action) && !slices.Contains(c.Accept, kind) {
 			kinds = append(kinds, kind)
 		}
 	}

@@ -41,7 +41,7 @@ selected or skipped.`,
 	flags.StringVar(&request.Host, "host", "", "Host header of the request")
 	flags.StringVar(&request.Tag, "release-tag", "", "value of the x-release-tag header")
 	flags.StringVar(&request.ClientIP, "client-ip", "", "address of the client, for routes that accept release tags only from trusted clients")
-	flags.StringArrayVar(&headers, "header", nil, "request header, NAME:VALUE (repeatable)")
+	flags.StringArrayVarP(&headers, "header", "H", nil, "request header, NAME:VALUE (repeatable)")
 	completeWords(command, "method", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 	complete(command, "release-tag", to.live(releaseNames))
 	command.ValidArgsFunction = cobra.NoFileCompletions

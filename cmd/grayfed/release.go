@@ -61,7 +61,7 @@ After an abort, start begins again at the first step, and the release's tag work
 		releaseSubcommand(rollout.CommandPromote, &cobra.Command{
 			Use: "promote NAME", Short: "Go to the next step now",
 			Long: `Ends the current step without waiting for its time or for more evidence. Each call goes one step
-further, so look at the status before you repeat it.
+further, so look at the status before you repeat it. A paused release runs again afterwards.
 
 ` + watchHelp,
 			Example: "  grayfed release promote v2-beta\n  grayfed release promote v2-beta --full -m 'urgent fix'",
@@ -80,7 +80,8 @@ further, so look at the status before you repeat it.
 			Use: "abort NAME", Short: "Take a release back from all users",
 			Long: `Takes a release back from all users and from requests with its tag, in every phase, and also when
 etcd is down. It is safe to repeat. If the release is complete, the old baseline comes back, unless
-the Service document already names the new one.
+the Service document already names the new one, or the old one has no healthy instance. If users
+still get the release for such a reason, it says so and exits with 5.
 
 Without --edge, it goes to all edges in GRAYFED_EDGE at once, and one is enough. It then waits up to
 2 s for the other edges and for etcd. If a living edge has not confirmed it by then, it exits with 7.
@@ -118,6 +119,9 @@ func releaseSubcommand(verb rollout.Command, command *cobra.Command) *cobra.Comm
 	}
 	if verb == rollout.CommandPromote {
 		flags.BoolVar(&c.Full, "full", false, "skip all remaining steps")
+	}
+	if verb == rollout.CommandAbort {
+		flags.BoolVar(&c.Force, "force", false, "take back a complete release even if its old baseline has no healthy instance")
 	}
 	if verb != rollout.CommandPause && verb != rollout.CommandAbort {
 		flags.BoolVar(&c.watches, "watch", false, "follow the release until it is complete or aborted")

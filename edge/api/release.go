@@ -54,6 +54,8 @@ type ReleaseStatus struct {
 	Commands []rollout.Command `json:"commands"`
 	// Confirmed is false while etcd does not have this state, as after an abort during an outage.
 	Confirmed bool `json:"confirmed"`
+	// StillBaseline says that the release is aborted, and users still get it as a baseline. Warnings say why.
+	StillBaseline bool `json:"still_baseline,omitempty"`
 	// Edges are the living edges, by id.
 	Edges []ReleaseEdge `json:"edges"`
 	// Missing says where healthy instances are missing. The release is ready if it is empty.
@@ -92,6 +94,9 @@ type ReleaseCommand struct {
 	Reason string `json:"reason,omitempty"`
 	// Full makes promote skip all remaining steps.
 	Full bool `json:"full,omitempty"`
+	// Force makes abort take back a complete release even if the old baseline has no healthy instance, or
+	// edges have different documents for it.
+	Force bool `json:"force,omitempty"`
 	// IfGeneration, if set, is the generation that the release must still have. An abort ignores it.
 	IfGeneration *uint64 `json:"if_generation,omitempty"`
 }

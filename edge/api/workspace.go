@@ -93,7 +93,8 @@ type Plan struct {
 	Reroutes []Reroute     `json:"reroutes"`
 	Rerouted int           `json:"rerouted"`
 	Warnings []FileProblem `json:"warnings"`
-	// Risks must be in [Proposal.Accept], or an apply is refused. A rollback or resolve only lists them.
+	// Risks must be in [Proposal.Accept], or an apply is refused. For a rollback that is so only
+	// for an older baseline. A resolve only lists them.
 	Risks []Risk `json:"risks,omitempty"`
 }
 
@@ -112,6 +113,8 @@ const (
 	RiskOlderBaseline RiskKind = "older-baseline"
 	// RiskNoInstances: a release with steps selects none of a service's instances.
 	RiskNoInstances RiskKind = "no-instances"
+	// RiskSkippedSteps: a Service document names the subset of a release in progress as its baseline.
+	RiskSkippedSteps RiskKind = "skipped-steps"
 	// RiskMovedUsers: a release in progress identifies users differently, so some change sides.
 	RiskMovedUsers RiskKind = "moved-users"
 )
@@ -333,4 +336,14 @@ func (c *Client) DeleteSecret(ctx context.Context, workspace, name string) error
 // returns those that had another.
 func (c *Client) ReencryptSecrets(ctx context.Context, workspace string) (*Secrets, error) {
 	return call[Secrets](ctx, c, http.MethodPost, workspacePath(workspace)+"/reencrypt", nil, WriteOptions{})
+}
+
+// RiskKinds returns all kinds of risks.
+func RiskKinds() []RiskKind {
+	return []RiskKind{RiskOlderBaseline, RiskNoInstances, RiskSkippedSteps, RiskMovedUsers}
+}
+
+// Blocks reports whether an action is refused unless it accepts the risk.
+func (k RiskKind) Blocks(action Action) bool {
+	return action == ActionApply || action == ActionRollback && k == RiskOlderBaseline
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/route"
+	"github.com/grayfed/grayfed/federation"
 )
 
 // split returns the documents of a file in a workspace.
@@ -166,7 +167,7 @@ func TestReroutes(t *testing.T) {
 	} {
 		after := merge(t, before, text)
 		var got []string
-		for _, r := range config.Reroutes(before, after, config.Diff(before, after), []route.Sample{{Method: "GET", Path: "/b/mine"}}) {
+		for _, r := range config.Reroutes(before, after, config.Diff(before, after), []route.Sample{{Method: "GET", Path: "/b/mine"}}, federation.ReleaseStates{}) {
 			line := fmt.Sprintln(r.Request+":", r.Before.Route, r.Before.Service, r.Before.Subset, ">", r.After.Route, r.After.Service, r.After.Subset)
 			got = append(got, strings.Join(strings.Fields(line), " "))
 		}

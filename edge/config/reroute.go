@@ -24,8 +24,8 @@ type Reroute struct {
 
 // Reroutes returns the sample requests that go elsewhere in newer. Besides the given ones, it
 // tries one request for each route that a change touches or overlaps, without a release tag and
-// with each that covers the route's service.
-func Reroutes(older, newer *Documents, changes Changes, samples []route.Sample) (all []Reroute) {
+// with each that covers the route's service. states has the baselines that releases have replaced.
+func Reroutes(older, newer *Documents, changes Changes, samples []route.Sample, states federation.ReleaseStates) (all []Reroute) {
 	tags := make(map[string][]string) // by service
 	for _, release := range slices.Concat(older.Releases, newer.Releases) {
 		for service := range release.Services {
@@ -52,7 +52,7 @@ func Reroutes(older, newer *Documents, changes Changes, samples []route.Sample) 
 	}
 	seen := make(map[string]bool)
 	for _, sample := range samples {
-		if r := (Reroute{sample.String(), older.destination(sample), newer.destination(sample)}); r.Before != r.After && !seen[r.Request] {
+		if r := (Reroute{sample.String(), older.destination(sample, states), newer.destination(sample, states)}); r.Before != r.After && !seen[r.Request] {
 			all, seen[r.Request] = append(all, r), true
 		}
 	}
@@ -117,7 +117,7 @@ func AffectedRoutes(older, newer *Documents) map[string]bool {
 	return ids
 }
 
-func (d *Documents) destination(sample route.Sample) (to Destination) {
+func (d *Documents) destination(sample route.Sample, states federation.ReleaseStates) (to Destination) {
 	index, path, result := d.Table.MatchSample(sample)
 	if result != route.Matched {
 		return to
@@ -134,7 +134,7 @@ func (d *Documents) destination(sample route.Sample) (to Destination) {
 		}
 	}
 	if doc := d.byRef[Ref{KindService, r.Service}]; doc != nil {
-		subset = cmp.Or(subset, doc.service.Baseline)
+		subset = cmp.Or(subset, states.Baseline(doc.service.Service))
 	}
 	if subset != nil {
 		to.Subset = subset.String()

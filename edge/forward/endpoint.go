@@ -20,6 +20,8 @@ type endpoint struct {
 	limits      atomic.Pointer[limits]   // nil if there are none
 	upstream    atomic.Pointer[Upstream] // nil until the first request
 	noTransport atomic.Bool              // creating the transport has failed
+	draining    atomic.Bool              // or removed
+	silentAt    atomic.Int64             // when a connection to it last timed out, in Unix nanoseconds
 	mu          sync.Mutex               // orders creating and closing the transport
 	closed      bool                     // mu
 	removed     bool                     // Forwarder.upstreamsMu; the catalog has removed it

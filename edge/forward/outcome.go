@@ -113,6 +113,9 @@ func (r *Request) report(o outcome, now time.Time) {
 		now = time.Now()
 	}
 	r.reported = evidence != evidenceStreaming
+	if evidence == evidenceUnreachable && o.failure.Timeout {
+		r.endpointSlot.silentAt.Store(now.UnixNano())
+	}
 	if peer != nil {
 		r.reportToPeer(peer, evidence, o.relayed, now)
 	} else {

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -78,8 +79,51 @@ func (a abortedSubset) serves(r *Request) bool {
 	if r.Route.Service != a.service || r.From != "" { // the sending edge ends its own streams
 		return false
 	}
-	return r.Release() == a.release && !r.FellBack() || r.Release() == "" && i != nil && a.selector.Matches(i) && a.baseline != nil && !a.baseline.Matches(i)
+	return r.Release() == a.release && !r.fellBack() || r.Release() == "" && i != nil && a.selector.Matches(i) && a.baseline != nil && !a.baseline.Matches(i)
 }
 
-// FellBack reports whether the baseline has answered in place of a release.
-func (r *Request) FellBack() bool { return r.search.decision.Canary && isBaseline(r.at.rung) }
+// fellBack reports whether the baseline has answered in place of a release.
+func (r *Request) fellBack() bool { return r.search.decision.Canary && isBaseline(r.at.rung) }
+
+// VersionOutcome is what a request says about the version that it was sent to.
+type VersionOutcome uint8
+
+// The outcomes.
+const (
+	VersionUnknown   VersionOutcome = iota // a client, a zone or a drain has caused the result
+	VersionAnswered                        // the status says the rest
+	VersionFailed                          // an endpoint broke the connection or did not answer, even if a retry hid that
+	VersionAbandoned                       // the client left while it waited for the response header
+)
+
+// VersionOutcome judges a request with [Input.Timed]. reason is the result of Send.
+func (r *Request) VersionOutcome(reason Reason) VersionOutcome {
+	switch f := r.Failure; {
+	case r.hidFailure:
+		return VersionFailed
+	case r.fellBack(), f != nil && r.isExcused():
+		return VersionUnknown
+	case reason == ClientGone && r.Latency > 0:
+		return VersionAbandoned
+	case reason == ClientGone, reason != OK && f != nil && f.Fault == exchange.FaultClient:
+		return VersionUnknown
+	case reason == OK && f != nil && f.Fault == exchange.FaultUpstream && !f.Timeout: // a stream may be silent
+		return VersionFailed
+	}
+	return VersionAnswered
+}
+
+// isExcused reports whether the endpoint of the last attempt is leaving, or has gone silent with its zone.
+func (r *Request) isExcused() bool {
+	if r.at.endpoint == nil {
+		return false
+	}
+	e := runtimeOf(r.at.endpoint)
+	return e.draining.Load() || e.zone.Load().dead.Load() || e.silentAt.Load() >= r.x.Start.Add(-silenceMemory).UnixNano()
+}
+
+// silenceMemory is how long before a request a connection may have timed out to excuse it.
+const silenceMemory = time.Second
+
+// IsOpenEnded reports whether the response is a tunnel or an event stream, which has no status at its end.
+func (r *Request) IsOpenEnded() bool { return !r.GRPC && r.streamEndpoint.Load() != nil }

@@ -32,6 +32,7 @@ type Request struct {
 	inbound inbound
 
 	at           candidate     // the endpoint of the last attempt
+	hidFailure   bool          // see Request.VersionOutcome
 	reported     bool          // the outcome of that attempt has been reported
 	endpointSlot *endpoint     // counts this request as in flight
 	serviceSlot  *serviceState // counts this request against its limit
@@ -60,8 +61,6 @@ type Input struct {
 type Result struct {
 	From    string // the edge that sent the request here; empty for a client's
 	Retries int
-	// HidFailure is set if an endpoint of the first lane failed the request, even if a retry succeeded.
-	HidFailure bool
 	// Failure ended the last attempt or the response. It is nil if nothing failed.
 	Failure *exchange.Error
 	// Limit names the setting that ended the last wait, such as "timeouts.request of 15s".
@@ -126,7 +125,7 @@ func (r *Request) send() Reason {
 		if why == retryNone {
 			return r.reasonFor(failure)
 		}
-		r.HidFailure = r.HidFailure || (why == retryBadResponse || why == retryBroken && failure.Fault == exchange.FaultUpstream) && !r.FellBack()
+		r.hidFailure = r.hidFailure || r.Timed && !r.fellBack() && (why == retryBadResponse || why == retryBroken && failure.Fault == exchange.FaultUpstream && !r.isExcused())
 		r.leaveAbortedRelease()
 		var ok bool
 		if next, ok = r.pickRetry(why); !ok {
@@ -186,6 +185,7 @@ func (r *Request) Reset() {
 	clear(r.search.excluded)
 	r.search = search{tried: r.search.tried[:0], excluded: r.search.excluded[:0]}
 	r.Input, r.Result = Input{}, Result{}
+	r.hidFailure = false
 	r.timing, r.retry, r.inbound = timing{}, retryState{}, inbound{}
 	r.at, r.reported, r.upload.Body, r.hopText = candidate{}, false, nil, r.hopText[:0]
 }

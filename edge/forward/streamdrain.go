@@ -47,7 +47,7 @@ func (f *Forwarder) SetDrainTimeout(timeout time.Duration) {
 
 // setDraining starts or ends an endpoint's drain. The caller holds mu.
 func (f *Forwarder) setDraining(e *endpoint, draining bool) {
-	if !draining {
+	if e.draining.Store(draining); !draining {
 		delete(f.draining.endpoints, e)
 	} else if _, started := f.draining.endpoints[e]; !started {
 		f.draining.endpoints[e] = f.opts.Now()

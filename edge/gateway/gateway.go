@@ -89,6 +89,9 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 	if reply == nil {
 		r.forward.Timed = r.lane.Measured()
 		reply = r.replyFor(r.forward.Send())
+		if r.forward.Timed && r.forward.IsOpenEnded() { // it may last longer than the release
+			r.analyse(time.Now())
+		}
 	}
 	if reply != nil {
 		r.writeReply(reply)

@@ -32,19 +32,18 @@ func (r *activeRequest) record(duration time.Duration) {
 	}
 }
 
-// analyse counts a forwarded request for the analysis of its service's release. It leaves out what
-// the loss of a zone causes: endpoints that cannot be reached, and the time that retries take.
+// analyse counts a forwarded request for the analysis of its service's release, once. The time of retries
+// is left out, because the loss of a zone causes it too.
 func (r *activeRequest) analyse(now time.Time) {
 	f := r.forward
-	if f.FellBack() && !f.HidFailure {
-		return
-	}
-	brokeOff := f.Failure != nil && f.Failure.Fault == exchange.FaultUpstream && !f.Failure.Timeout // a stream may be silent
-	o := lane.Outcome{Release: f.Release(), Failed: r.resultStatus() >= 500 || f.HidFailure || brokeOff}
+	outcome := f.VersionOutcome(r.reason)
+	o := lane.Outcome{Release: f.Release(), Failed: outcome == forward.VersionFailed || r.resultStatus() >= 500, Abandoned: outcome == forward.VersionAbandoned}
 	if f.Retries == 0 {
 		o.Latency = f.Latency
 	}
-	r.g.opts.Lanes.Observe(&r.lane, o, now)
+	if f.Timed = false; outcome != forward.VersionUnknown {
+		r.g.opts.Lanes.Observe(&r.lane, o, now)
+	}
 }
 
 // resultStatus is like status, but returns the HTTP status that a gRPC status stands for.

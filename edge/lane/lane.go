@@ -137,8 +137,8 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 }
 
 // follow finds the user of a request with a tag, and the meter that counts it. Only services and trusted
-// proxies may name the user in the baggage. A tester or a monitor without a key is known by its address, so
-// that its errors count as one user's.
+// proxies may name the user in the baggage. Any other request without a key is known by its address, so that
+// the retries of one tester or one user count once.
 func (a *Assigner) follow(r *filter.Request, s *Request, now *running, to *Service, carried uint64) {
 	_, fromInstance := (*a.addresses.Load())[r.Client]
 	if fromInstance || r.Client == r.Peer && r.Trusted || r.Client == "127.0.0.1" || r.Client == "::1" {
@@ -149,7 +149,7 @@ func (a *Assigner) follow(r *filter.Request, s *Request, now *running, to *Servi
 			s.identity = 31*s.identity + now.cohorts[i].user(r, true)
 		}
 	}
-	if s.identity == 0 && !fromInstance {
+	if s.identity == 0 {
 		s.identity = rollout.HashUser(r.Client)
 	}
 	if s.measured = now.measured[to.name]; s.measured != nil {
@@ -192,6 +192,8 @@ type Outcome struct {
 	// Release is the one that was decided on; "" is the baseline.
 	Release string
 	Failed  bool
+	// Abandoned means that the client has given up waiting, which counts as a slow answer.
+	Abandoned bool
 	// Latency is the time until the response header, or 0 if it says nothing about the version.
 	Latency time.Duration
 }
@@ -199,7 +201,7 @@ type Outcome struct {
 // Observe counts a measured request for the analysis.
 func (a *Assigner) Observe(s *Request, o Outcome, now time.Time) {
 	if m := s.measured; o.Release == "" || o.Release == m.cohort.name {
-		m.meter.Observe(rollout.Request{Canary: o.Release != "", Failed: o.Failed, Slow: o.Latency > m.slowOver, User: s.user}, now.Sub(a.epoch))
+		m.meter.Observe(rollout.Request{Canary: o.Release != "", Failed: o.Failed, Slow: o.Abandoned || o.Latency > m.slowOver, User: s.user}, now.Sub(a.epoch))
 	}
 }
 

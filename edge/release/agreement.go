@@ -10,11 +10,12 @@ import (
 )
 
 // hashDocuments returns a hash of what the documents say about each release whose state depends on them:
-// it is in progress, or has promotions to settle.
+// it is in progress, has promotions to settle, or has a new document after its completion.
 func (v *view) hashDocuments() map[string]uint32 {
 	hashes := make(map[string]uint32)
 	for name, s := range v.states {
-		if _, settles := s.Settle(v.baselines, rollout.Cause{}); !settles && !s.Phase().InProgress() {
+		isReplaced := v.specs[name] != nil && s.Outdated(v.specs[name]) && v.overrides(name) != nil
+		if _, settles := s.Settle(v.baselines, rollout.Cause{}); !settles && !isReplaced && !s.Phase().InProgress() {
 			continue
 		}
 		hash := fnv.New32a()
@@ -59,9 +60,14 @@ func (m *Manager) dissenter(v *view, release string) (edge string, known bool) {
 	return edge, false
 }
 
+// allAgree reports whether all edges have the same documents for a release, and these will not be reverted.
 func (m *Manager) allAgree(v *view, release string) bool {
 	edge, _ := m.dissenter(v, release)
-	return edge == "" && m.opts.Federation.Serves()
+	return edge == "" && m.opts.Federation.Serves() && !m.allTentative(v)
+}
+
+func (m *Manager) allTentative(v *view) bool {
+	return m.opts.Tentative() && !slices.ContainsFunc(slices.Collect(maps.Values(m.statuses(v))), func(s status) bool { return !s.Tentative })
 }
 
 // describeDissent completes "the next step waits, because".

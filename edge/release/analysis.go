@@ -62,7 +62,7 @@ func (m *Manager) analyse() {
 		}
 		for _, verdict := range verdicts {
 			if verdict.Harmful() {
-				m.abort(state.Aborted(spec, m.cause(fmt.Sprintf("at %s, %s", formatPercent(state.Percent(spec)), verdict.Finding))))
+				m.abort(state.Aborted(spec, m.cause(fmt.Sprintf("at %s, %s", formatPercent(state.Percent(spec)), verdict.Finding)), rollout.RevokeNone))
 				break
 			}
 		}

@@ -30,7 +30,7 @@ func (l *leader) watch(ctx context.Context, check rollout.Check) {
 		}
 		if failures >= check.Failures && ctx.Err() == nil {
 			l.sendResults()
-			l.abort(l.state.Aborted(l.spec, l.cause(fmt.Sprintf("at %s, check %s failed: %s", formatPercent(l.state.Latest().Percent), check.Name, result.Detail))))
+			l.abort(l.state.Aborted(l.spec, l.cause(fmt.Sprintf("at %s, check %s failed: %s", formatPercent(l.state.Latest().Percent), check.Name, result.Detail)), rollout.RevokeNone))
 			return
 		}
 		if !wait.Sleep(ctx, check.Interval) {

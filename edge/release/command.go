@@ -55,7 +55,13 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 	by := m.cause(oneLine(body.Reason))
 	by.Author, by.Client = shorten(cmp.Or(oneLine(body.Author), "unknown")), client
 	if command == rollout.CommandAbort { // nothing in the body may keep it from happening
-		m.abort(m.States()[spec.Name].Aborted(spec, by))
+		v, revoke := m.view.Load(), rollout.RevokeNewest
+		if body.Force {
+			revoke = rollout.RevokeAny
+		} else if m.keepsBaseline(v, spec) != "" {
+			revoke = rollout.RevokeNone
+		}
+		m.abort(v.states[spec.Name].Aborted(spec, by, revoke))
 		m.save()
 		if m.opts.Federation.ReachesEtcd() {
 			ctx, cancel := context.WithTimeout(ctx, confirmWait)
@@ -66,6 +72,9 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 	}
 	if m.view.Load().specs[spec.Name] == nil {
 		return m.undeclared(spec.Name)
+	}
+	if body.Force {
+		return federation.FieldErrors{{Field: "force", Found: "true", Allowed: "only with abort"}}
 	}
 	if body.Full && command != rollout.CommandPromote {
 		return federation.FieldErrors{{Field: "full", Found: "true", Allowed: "only with promote"}}
@@ -91,6 +100,31 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 	}
 	return &api.Problem{Type: api.ProblemUnavailable, Title: "Etcd Unavailable", Status: http.StatusServiceUnavailable,
 		Detail: fmt.Sprintf("nothing was changed: %s needs etcd, and only abort works without it (%s)", command, err)}
+}
+
+// keepsBaseline returns why an abort must not bring back the baselines that a complete release has
+// replaced, or "". That would be an outage, or the abort may be meant for another version.
+func (m *Manager) keepsBaseline(v *view, spec *rollout.Spec) string {
+	promotions := v.overrides(spec.Name)
+	if promotions == nil || v.states[spec.Name].Outdated(spec) {
+		return ""
+	}
+	if edge, known := m.dissenter(v, spec.Name); known {
+		return "edge " + edge + " has another document for the release"
+	}
+	states := maps.Clone(v.states)
+	states[spec.Name] = states[spec.Name].Aborted(spec, rollout.Cause{Client: m.self}, rollout.RevokeNewest)
+	after := rollout.NewBaselines(v.documents.Services, states)
+	for _, p := range promotions {
+		if old := after.Of(p.Service); !m.hasInstance(v, p.Service, old) {
+			return fmt.Sprintf("the old baseline of %s (%s) has no healthy instance", p.Service, old)
+		}
+	}
+	return ""
+}
+
+func (m *Manager) hasInstance(v *view, service string, selector federation.Selector) bool {
+	return m.missing(v, &rollout.Spec{Release: &federation.Release{Services: map[string]federation.Selector{service: selector}}}) == nil
 }
 
 // next returns the state after a command that fits.

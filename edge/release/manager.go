@@ -50,6 +50,8 @@ type Options struct {
 	Federation Federation
 	Catalog    *federation.Catalog
 	Lanes      *lane.Assigner
+	// Tentative reports whether the edge runs documents that may still be reverted, as in a trial.
+	Tentative func() bool
 	// Route puts closures and promotions into effect. services have the resulting baselines.
 	Route func(states federation.ReleaseStates, services []*federation.Service, releases []*federation.Release)
 	// Send sends a message to [Manager.Receive] of one edge or, for "", of all. It may lose it.

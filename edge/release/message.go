@@ -32,7 +32,9 @@ type status struct {
 	ReachesEtcd bool   `json:"reaches_etcd"`
 	// Documents has hashes of its documents, by release; see view.hashDocuments.
 	Documents map[string]uint32 `json:"documents,omitempty"`
-	LostTags  []api.LostTags    `json:"lost_tags,omitempty"`
+	// Tentative is set while it runs documents that may still be reverted.
+	Tentative bool           `json:"tentative,omitempty"`
+	LostTags  []api.LostTags `json:"lost_tags,omitempty"`
 }
 
 // checkResults are the results of a release's checks and webhooks in one generation of its run.
@@ -78,7 +80,7 @@ func (m *Manager) send(edge string, msg message) {
 }
 
 func (m *Manager) ownStatus(v *view) status {
-	s := status{Digest: v.digest, ReachesEtcd: m.opts.Federation.ReachesEtcd(), Documents: v.hashes()}
+	s := status{Digest: v.digest, ReachesEtcd: m.opts.Federation.ReachesEtcd(), Documents: v.hashes(), Tentative: m.opts.Tentative()}
 	for _, loss := range m.opts.Lanes.Losses() {
 		s.LostTags = append(s.LostTags, api.LostTags(loss))
 	}
@@ -93,9 +95,9 @@ func (m *Manager) sendStatus() {
 	}
 }
 
-// sendAbort sends only the abort of a state, which fits into one packet.
+// sendAbort sends only the abort of a state, which usually fits into one packet.
 func (m *Manager) sendAbort(s rollout.State) {
-	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort}}})
+	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort, Bars: s.Bars}}})
 }
 
 // abort puts an aborted state into effect at all edges, and has it written to etcd.
@@ -153,7 +155,7 @@ func (m *Manager) receiveStatus(edge string, s status) {
 	}
 	// A single difference is usually a change that etcd is delivering to both edges.
 	repair := s.Digest != v.digest && (s.Digest == p.Digest || !p.isCurrent()) && time.Since(p.repaired) >= 2*tick
-	if !maps.Equal(p.Documents, s.Documents) {
+	if !maps.Equal(p.Documents, s.Documents) || p.Tentative != s.Tentative {
 		wait.Wake(m.wakeEtcd)
 	}
 	if p.status, p.received = s, time.Now(); repair {

@@ -46,9 +46,10 @@ func newRig(t testing.TB, id string) *rig {
 	r := &rig{spec: docs.Specs[0], metrics: prometheus.NewRegistry()}
 	r.Manager = New(Options{
 		Bootstrap: &config.Bootstrap{ID: id, Zone: id, DataDir: t.TempDir()}, Federation: r, Catalog: federation.NewCatalog(federation.CatalogOptions{}), Lanes: lane.New(),
-		Route: func(federation.ReleaseStates, []*federation.Service, []*federation.Release) {},
-		Send:  func(_ string, message []byte) { r.sent = append(r.sent, message) },
-		TLS:   func(string) *tls.Config { return nil }, Publish: func(api.Event) {}, Now: time.Now, Log: slog.New(slog.DiscardHandler), Registerer: r.metrics,
+		Tentative: func() bool { return false },
+		Route:     func(federation.ReleaseStates, []*federation.Service, []*federation.Release) {},
+		Send:      func(_ string, message []byte) { r.sent = append(r.sent, message) },
+		TLS:       func(string) *tls.Config { return nil }, Publish: func(api.Event) {}, Now: time.Now, Log: slog.New(slog.DiscardHandler), Registerer: r.metrics,
 	})
 	r.markReady()
 	_ = r.Activate(docs, func() error { return nil })
@@ -146,7 +147,7 @@ func FuzzReceive(f *testing.F) {
 	source.sendStatus()
 	source.send("", message{States: []rollout.State{running.Advance(100, rollout.Baselines{}, source.cause(""))}})
 	source.send("", message{Release: "r", Measured: running.Run.Measured, Checks: &checkResults{2, []rollout.CheckResult{{Name: "a"}}}})
-	source.sendAbort(running.Aborted(source.spec, source.cause("")))
+	source.sendAbort(running.Aborted(source.spec, source.cause(""), rollout.RevokeNone))
 	for _, seed := range source.sent {
 		f.Add(seed)
 	}

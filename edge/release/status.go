@@ -20,12 +20,15 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 	v := m.view.Load()
 	state, facts, statuses := v.states[spec.Name], m.facts(v, spec), m.statuses(v)
 	s := api.ReleaseStatus{
-		Phase: state.Phase(), Generation: state.Generation, Percent: state.Percent(spec), Commands: state.Commands(spec),
+		Phase: state.PhaseOf(spec), Generation: state.Generation, Percent: state.Percent(spec), Commands: state.Commands(spec),
 		Confirmed: m.isConfirmed(state), Missing: notNil(facts.Missing), Analysis: notNil(facts.Verdicts), Checks: notNil(facts.Checks),
-		LostTags: lostTags(statuses, facts.Now), Warnings: notNil(m.warnings(v, spec)), History: notNil(state.History()),
+		LostTags: lostTags(statuses, facts.Now), Warnings: notNil(m.warnings(v, spec, facts.Verdicts)), History: notNil(state.History()),
 	}
 	if v.specs[spec.Name] == nil {
 		s.Commands = []rollout.Command{rollout.CommandAbort}
+	}
+	for service, selector := range spec.Services {
+		s.StillBaseline = s.StillBaseline || s.Phase == rollout.Aborted && v.baselines.Of(service).Equal(selector)
 	}
 	if s.Step = spec.StepAt(s.Percent); s.Phase == rollout.Complete {
 		s.Percent = 100
@@ -40,6 +43,9 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 	}
 	if edge, known := m.dissenter(v, spec.Name); hold.Reason == "" && edge != "" && facts.Now.Sub(state.Run.StepBegan) >= tick {
 		hold.Reason = "the next step waits, because " + describeDissent(edge, known)
+	}
+	if hold.Reason == "" && m.allTentative(v) {
+		hold.Reason = "the next step waits until the change of documents that all edges are trying has ended"
 	}
 	for _, result := range facts.Checks {
 		if hold.Reason == "" && result.Outcome != rollout.CheckPass {
@@ -56,14 +62,14 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 // summarize returns what a release waits for, or how it has ended.
 func (v *view) summarize(spec *rollout.Spec, state rollout.State, facts rollout.Facts) rollout.Hold {
 	var text string
-	switch c := state.Latest(); {
-	case c.Phase.InProgress():
+	switch c, phase := state.Latest(), state.PhaseOf(spec); {
+	case phase.InProgress():
 		return state.Hold(spec, facts)
-	case state.Outdated(spec):
-		text = "an earlier version is " + string(c.Phase) + "; the document selects other instances now, and only tags reach them"
-	case c.Phase == rollout.Aborted:
+	case phase == rollout.Aborted && c.Phase == phase:
 		text = "aborted by " + c.Author + ": " + c.Reason
-	case c.Phase == rollout.Complete:
+	case phase == rollout.Aborted:
+		text = "the document selects instances that were aborted before"
+	case phase == rollout.Complete:
 		text = "all users have it"
 		for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
 			if baseline := v.baselines.Of(service); !baseline.Equal(spec.Services[service]) {
@@ -92,30 +98,39 @@ func (v *view) overrides(release string) (promotions []rollout.Promotion) {
 	return promotions
 }
 
-func (m *Manager) warnings(v *view, spec *rollout.Spec) (warnings []string) {
+func (m *Manager) warnings(v *view, spec *rollout.Spec, verdicts []rollout.Verdict) (warnings []string) {
+	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	state := v.states[spec.Name]
+	isAborted := state.PhaseOf(spec) == rollout.Aborted
 	if v.specs[spec.Name] == nil {
-		warnings = append(warnings, "no document of edge "+m.self+" declares this release")
-	}
-	for _, p := range v.overrides(spec.Name) {
-		if state.Phase() == rollout.Aborted {
-			warnings = append(warnings, fmt.Sprintf("the baseline of %s stays %s, from an earlier run; to take that back too, apply the Release document of that run and abort again", p.Service, p.Baseline))
-		} else {
-			warnings = append(warnings, fmt.Sprintf("the baseline of %s is %s only because of this release; name it in the Service document", p.Service, p.Baseline))
-		}
+		warn("no document of edge %s declares this release", m.self)
 	}
 	if a := state.Overruled(); a != nil {
-		warnings = append(warnings, fmt.Sprintf("edge %s found harm, but the others had completed the release before they learned of it; abort it if that is right: %s", a.Edge, a.Reason))
+		warn("edge %s found harm, but the others had completed the release before they learned of it; abort it if that is right: %s", a.Edge, a.Reason)
+	}
+	for _, p := range v.overrides(spec.Name) {
+		if !isAborted || !p.Baseline.Equal(spec.Services[p.Service]) {
+			warn("the baseline of %s is %s only because this release has completed with it; name it in the Service document", p.Service, p.Baseline)
+		}
 	}
 	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
-		baseline := v.baselines.Of(service)
-		needed := rollout.Spec{Release: &federation.Release{Services: map[string]federation.Selector{service: baseline}}}
-		switch {
-		case state.Phase() != rollout.Aborted:
-		case baseline.Equal(spec.Services[service]) && v.baselines.Override(service) == nil:
-			warnings = append(warnings, fmt.Sprintf("users still get %s of %s, because its Service document names that as the baseline; change it, or use grayfed rollback", baseline, service))
-		case len(m.missing(v, &needed)) > 0:
-			warnings = append(warnings, fmt.Sprintf("the baseline of %s (%s) has no healthy instance, so its users get 503", service, baseline))
+		switch baseline := v.baselines.Of(service); {
+		case !isAborted:
+		case !baseline.Equal(spec.Services[service]):
+			if !m.hasInstance(v, service, baseline) {
+				warn("the baseline of %s (%s) has no healthy instance, so its users get 503", service, baseline)
+			}
+		case v.baselines.Override(service) == nil:
+			warn("users still get %s of %s, because its Service document names that as the baseline; change it, or use grayfed rollback", baseline, service)
+		default:
+			warn("users still get %s of %s, which a complete run has made its baseline; %s; abort --force takes it back anyway", baseline, service,
+				cmp.Or(m.keepsBaseline(v, spec), "the abort has left that in place"))
+		}
+	}
+	for _, verdict := range verdicts {
+		total, percent := float64(verdict.Canary.Requests+verdict.Baseline.Requests), state.Percent(spec)
+		if share := 100 * float64(verdict.Canary.Requests) / max(total, 1); total*percent/100 >= 20 && (share < percent/10 || share > 50+percent/2) {
+			warn("the canaries of %s get %.0f%% of the requests at %s; if many clients share an address, set trusted_proxies or users.sticky_by", verdict.Service, share, formatPercent(percent))
 		}
 	}
 	return warnings

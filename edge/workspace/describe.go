@@ -11,6 +11,8 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/route"
+	"github.com/grayfed/grayfed/federation"
+	"github.com/grayfed/grayfed/federation/rollout"
 )
 
 // These limit what a plan lists.
@@ -55,7 +57,9 @@ func (p *planner) describe(generation int64) (api.Plan, error) {
 	for _, ref := range p.kept[:min(len(p.kept), maxExamples)] {
 		plan.KeptExamples = append(plan.KeptExamples, ref.String())
 	}
-	reroutes := config.Reroutes(p.before, p.after, changes, samplesOf(p.Requests))
+	states := p.opts.ReleaseStates()
+	before, after := rollout.NewBaselines(p.before.Services, states), rollout.NewBaselines(p.after.Services, states)
+	reroutes := config.Reroutes(p.before, p.after, changes, samplesOf(p.Requests), federation.ReleaseStates{Promotions: before.Unsettled()})
 	plan.Rerouted = len(reroutes)
 	for _, r := range reroutes[:min(len(reroutes), maxReroutes)] {
 		plan.Reroutes = append(plan.Reroutes, api.Reroute{Request: r.Request, Before: api.Destination(r.Before), After: api.Destination(r.After)})
@@ -65,7 +69,7 @@ func (p *planner) describe(generation int64) (api.Plan, error) {
 			plan.Warnings = append(plan.Warnings, api.FileProblem(p.inFile(warning)))
 		}
 	}
-	err := p.checkInstances(&plan, changes)
+	err := p.checkInstances(&plan, changes, states, before, after)
 	return plan, err
 }
 

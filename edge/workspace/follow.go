@@ -63,6 +63,16 @@ func (s *state) problem() error {
 	return errors.Join(all...)
 }
 
+// Tentative reports whether the edge runs a generation that may still be reverted.
+func (m *Manager) Tentative() bool {
+	for _, w := range m.state.Load().workspaces {
+		if w.Pointer.InProgress() && w.Generation == w.Pointer.Number {
+			return true
+		}
+	}
+	return false
+}
+
 // follows reports whether s was made from the pointers and secrets of a view.
 func (s *state) follows(view *bundle.View) bool {
 	for name, w := range view.Workspaces {

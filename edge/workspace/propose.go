@@ -93,7 +93,7 @@ func (p *planner) validate() error {
 		expect(p.MinRequests >= 0, "min_requests", p.MinRequests, "0 or more")
 	}
 	for _, kind := range p.Accept {
-		expect(kind == api.RiskOlderBaseline || kind == api.RiskNoInstances || kind == api.RiskMovedUsers, "accept", kind, "older-baseline, no-instances or moved-users")
+		expect(slices.Contains(api.RiskKinds(), kind), "accept", kind, fmt.Sprint("one of ", api.RiskKinds()))
 	}
 	expect(len(p.Requests) <= maxSamples, "requests", len(p.Requests), fmt.Sprintf("at most %d", maxSamples))
 	return wrong.Err()
@@ -160,6 +160,9 @@ func (p *planner) planInTurn(ctx context.Context, pointer *bundle.Pointer) (*api
 	plan, err := p.describe(pointer.Number)
 	if err != nil {
 		return nil, err
+	}
+	if p.cancels(pointer) { // the end of a trial brings back what the other zones run
+		plan.Risks = nil
 	}
 	return &api.Outcome{Plan: plan}, p.checkAccepted(&plan)
 }

@@ -22,13 +22,11 @@ func (p *planner) problemAt(ref config.Ref, field, found, allowed string) config
 
 // checkInstances adds to a plan what only the running federation can know about the changed documents.
 // The error is a [config.Problems].
-func (p *planner) checkInstances(plan *api.Plan, changes config.Changes) error {
-	states := p.opts.ReleaseStates()
-	before, after := rollout.NewBaselines(p.before.Services, states), rollout.NewBaselines(p.after.Services, states)
+func (p *planner) checkInstances(plan *api.Plan, changes config.Changes, states map[string]rollout.State, before, after rollout.Baselines) error {
 	var problems config.Problems
 	for _, ref := range slices.Concat(changes.Added, changes.Changed) {
 		if ref.Kind == config.KindService {
-			p.checkBaseline(plan, ref, before, after)
+			p.checkBaseline(plan, ref, states, before, after)
 		} else if spec := specOf(p.after, ref); spec != nil {
 			problems = append(problems, p.checkRelease(plan, ref, spec, states)...)
 		}
@@ -52,13 +50,20 @@ func specOf(docs *config.Documents, ref config.Ref) *rollout.Spec {
 	return nil
 }
 
-func (p *planner) checkBaseline(plan *api.Plan, ref config.Ref, before, after rollout.Baselines) {
+func (p *planner) checkBaseline(plan *api.Plan, ref config.Ref, states map[string]rollout.State, before, after rollout.Baselines) {
 	const field = "spec.baseline"
 	baseline := after.Of(ref.Name)
 	if undone := before.Regression(ref.Name, after); undone != nil {
 		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskOlderBaseline, FileProblem: api.FileProblem(p.problemAt(ref, field,
 			fmt.Sprintf("%s, which release %s replaced by %s on %s", baseline, undone.Release, undone.Baseline, undone.Time.Format("2006-01-02")),
 			fmt.Sprintf("%s, or all users go back to the older version", before.Of(ref.Name))))})
+	}
+	for name, s := range states {
+		if selector, covers := s.Run.Services[ref.Name]; covers && s.Phase().InProgress() && selector.Equal(baseline) && !baseline.Equal(before.Of(ref.Name)) {
+			plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskSkippedSteps, FileProblem: api.FileProblem(p.problemAt(ref, field,
+				fmt.Sprintf("%s, while release %s is %s with it at %g%%", baseline, name, s.Phase(), s.Latest().Percent),
+				"the old baseline until the release is complete, or all users get it now and no abort takes it back"))})
+		}
 	}
 	if versions := p.unmatched(ref.Name, baseline); versions != "" {
 		plan.Warnings = append(plan.Warnings, api.FileProblem(p.problemAt(ref, field, baseline.String()+", which matches no instance",
@@ -117,10 +122,10 @@ func (p *planner) unmatched(service string, selector federation.Selector) string
 	return strings.Join(slices.Sorted(maps.Keys(versions))[:min(len(versions), maxExamples)], ", ")
 }
 
-// checkAccepted returns an error if an apply has risks that the caller has not accepted.
+// checkAccepted returns an error if a change has risks that the caller has not accepted.
 func (p *planner) checkAccepted(plan *api.Plan) error {
-	open := slices.DeleteFunc(slices.Clone(plan.Risks), func(r api.Risk) bool { return slices.Contains(p.Accept, r.Kind) })
-	if len(open) == 0 || p.action != api.ActionApply {
+	open := slices.DeleteFunc(slices.Clone(plan.Risks), func(r api.Risk) bool { return slices.Contains(p.Accept, r.Kind) || !r.Kind.Blocks(p.action) })
+	if len(open) == 0 {
 		return nil
 	}
 	refused := problem(http.StatusConflict, api.ProblemRisk, "Risk Not Accepted", fmt.Sprintf("nothing was changed: accept the risk %s if this is meant: %s", open[0].Kind, config.Problem(open[0].FileProblem)))

@@ -24,14 +24,14 @@ const (
 
 // Commands returns the commands that change something in this state. An abort is accepted always.
 func (s State) Commands(spec *Spec) []Command {
-	switch phase, outdated := s.Phase(), s.Outdated(spec); {
+	switch phase := s.PhaseOf(spec); {
 	case phase == Paused:
 		return []Command{CommandResume, CommandPromote, CommandAbort}
 	case phase.InProgress():
 		return []Command{CommandPromote, CommandPause, CommandAbort}
-	case phase == Aborted && !outdated && len(s.Aborted(spec, Cause{Client: "any"}).Promotions()) == len(s.Promotions()):
+	case phase == Aborted:
 		return []Command{CommandStart}
-	case len(spec.Steps) > 0 && (phase == Idle || phase == Aborted || outdated):
+	case phase == Idle && len(spec.Steps) > 0:
 		return []Command{CommandStart, CommandAbort}
 	}
 	return []Command{CommandAbort}
@@ -47,8 +47,8 @@ func (s State) Allows(spec *Spec, command Command) error {
 	for _, c := range fit {
 		names = append(names, string(c))
 	}
-	state := string(s.Phase())
-	if c := s.Latest(); c.Generation > 0 {
+	state := string(s.PhaseOf(spec))
+	if c := s.Latest(); c.Generation > 0 && c.Phase == s.PhaseOf(spec) {
 		state += fmt.Sprintf(" since %s (%s: %s)", c.Time.Format(time.RFC3339), c.Author, c.Reason)
 	}
 	if len(spec.Steps) == 0 {
@@ -84,7 +84,7 @@ func (s State) Start(spec *Spec, by Cause) State {
 		subsets = nil
 	}
 	next.Run = Run{
-		Workspace: spec.Workspace, Started: started, Services: subsets, Measured: later(by.Time, s.Run.Measured.Add(1)), StepBegan: by.Time,
+		Workspace: spec.Workspace, Started: started, Subsets: hashSubsets(spec.Services), Services: subsets, Measured: later(by.Time, s.Run.Measured.Add(1)), StepBegan: by.Time,
 		Promotions: newestOfEachService(s.Promotions()), History: next.Run.History,
 	}
 	return next
@@ -146,6 +146,8 @@ func (s State) Follow(spec *Spec, by Cause) (State, bool) {
 	case !phase.InProgress():
 	case spec == nil || len(spec.Steps) == 0:
 		return s.with("stop", Idle, 0, by, "its document was removed, or has no steps any more"), true
+	case s.Outdated(spec) && s.barred(spec):
+		return s.with("stop", Idle, 0, by, "its document selects instances that were aborted before"), true
 	case s.Outdated(spec):
 		if phase != Paused {
 			phase = Waiting
@@ -156,22 +158,33 @@ func (s State) Follow(spec *Spec, by Cause) (State, bool) {
 	return s, false
 }
 
+// Revocation says which complete runs an abort takes back, so that their old baselines return. It only
+// applies to runs whose subsets the document selects.
+type Revocation uint8
+
+// The revocations.
+const (
+	RevokeNone Revocation = iota
+	RevokeNewest
+	RevokeAny
+)
+
 // Aborted returns the state after an abort. A decision of the edges, which has no client, ends only the
-// run that it judged. An operator's abort also ends the runs that this edge has not learned of, and takes
-// back a complete run if the document selects its subsets.
-func (s State) Aborted(spec *Spec, by Cause) State {
-	next, abort := s, Abort{Covers: s.Run.Started, Knew: s.Run.Started, Subsets: hashSubsets(spec.Services), Automatic: by.Client == ""}
+// run that it judged, and revokes nothing. An operator's abort also ends the runs that this edge has not
+// learned of.
+func (s State) Aborted(spec *Spec, by Cause, revoke Revocation) State {
+	next, abort := s, Abort{Covers: s.Run.Started, Knew: s.Run.Started, Automatic: by.Client == ""}
 	if s.covered() {
 		abort.Covers = s.Abort.Covers.Add(1)
 	}
 	if !abort.Automatic {
 		abort.Covers = later(abort.Covers.Add(1), by.Time)
 	}
-	abort.Revoked = s.revocable(spec, abort.Automatic)
+	abort.Revoked = s.revoked(spec, revoke)
 	by.Reason = cmp.Or(by.Reason, "aborted on request")
 	abort.Change = Change{Generation: s.Generation + 1, Action: string(CommandAbort), Phase: Aborted, Cause: by}
-	next.Release, next.Abort = spec.Name, &abort
-	if s.aborted() && !s.Outdated(spec) && len(next.Promotions()) == len(s.Promotions()) {
+	next.Release, next.Abort, next.Bars = spec.Name, &abort, mergeBars(s.Bars, []Bar{{hashSubsets(spec.Services), abort.Covers}})
+	if s.aborted() && s.PhaseOf(spec) == Aborted && len(next.Promotions()) == len(s.Promotions()) {
 		abort.Change = s.Abort.Change // a repetition
 	} else {
 		next.Generation++
@@ -179,8 +192,8 @@ func (s State) Aborted(spec *Spec, by Cause) State {
 	return next
 }
 
-// revocable returns the starts of the runs whose promotions are revoked after an abort.
-func (s State) revocable(spec *Spec, automatic bool) (starts []time.Time) {
+// revoked returns the starts of the runs whose promotions do not count after an abort.
+func (s State) revoked(spec *Spec, revoke Revocation) (starts []time.Time) {
 	subsets := make(map[int64]map[string]federation.Selector) // of the complete runs
 	for _, p := range s.Run.Promotions {
 		run := p.Started.UnixNano()
@@ -189,15 +202,13 @@ func (s State) revocable(spec *Spec, automatic bool) (starts []time.Time) {
 		}
 		subsets[run][p.Service] = p.Baseline
 	}
-	isKept := func(run time.Time) bool {
-		return automatic || subsets[run.UnixNano()] != nil && !SameSubsets(subsets[run.UnixNano()], spec.Services)
-	}
 	for _, p := range s.Run.Promotions {
-		if !isKept(p.Started) || s.isRevoked(p) {
+		isMeant := revoke == RevokeAny || revoke == RevokeNewest && p.Started.Equal(s.Run.Started)
+		if s.isRevoked(p) || isMeant && SameSubsets(subsets[p.Started.UnixNano()], spec.Services) {
 			starts = append(starts, p.Started)
 		}
 	}
-	if !s.Run.Started.IsZero() && !isKept(s.Run.Started) { // it may be completing at another edge
+	if revoke != RevokeNone && !s.Run.Started.IsZero() && subsets[s.Run.Started.UnixNano()] == nil { // it may be completing at another edge
 		starts = append(starts, s.Run.Started)
 	}
 	return slices.CompactFunc(starts, time.Time.Equal)

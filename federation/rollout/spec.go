@@ -16,7 +16,8 @@ import (
 	"github.com/grayfed/grayfed/federation"
 )
 
-// Spec is a Release document. It is immutable.
+// Spec is a Release document. It is immutable. Edges compare its JSON, so a new field needs the option
+// omitzero, or no release steps while edges are being upgraded.
 type Spec struct {
 	*federation.Release
 	Workspace string

@@ -39,6 +39,31 @@ type State struct {
 	Generation uint64 `json:"generation"`
 	Run        Run    `json:"run,omitzero"`
 	Abort      *Abort `json:"abort,omitempty"`
+	// Bars has the subsets that were aborted last, the oldest first. Edges may have had different documents.
+	Bars []Bar `json:"bars,omitempty"`
+}
+
+// Bar keeps requests from aborted subsets until an operator starts them again. So a rollback of the
+// document does not release them either.
+type Bar struct {
+	Subsets uint64    `json:"subsets"` // a hash
+	Covers  time.Time `json:"covers"`  // see Abort
+}
+
+const maxBars = 8
+
+// mergeBars returns the latest bar of each of the latest subsets.
+func mergeBars(a, b []Bar) (bars []Bar) {
+	all := slices.SortedFunc(slices.Values(slices.Concat(a, b)), func(x, y Bar) int {
+		return cmp.Or(y.Covers.Compare(x.Covers), cmp.Compare(x.Subsets, y.Subsets))
+	})
+	for _, bar := range all {
+		if len(bars) < maxBars && !slices.ContainsFunc(bars, func(later Bar) bool { return later.Subsets == bar.Subsets }) {
+			bars = append(bars, bar)
+		}
+	}
+	slices.Reverse(bars)
+	return bars
 }
 
 // Run is the progress of a release since its last start.
@@ -47,6 +72,8 @@ type Run struct {
 	Workspace string `json:"workspace,omitempty"`
 	// Started is the time of the start. It is later than every abort that the starting edge knew.
 	Started time.Time `json:"started"`
+	// Subsets is the hash of the subsets that the operator has started.
+	Subsets uint64 `json:"subsets"`
 	// Services are the subsets that are being released, and Measured is since when. A document that
 	// selects other instances replaces both.
 	Services map[string]federation.Selector `json:"services"`
@@ -63,8 +90,6 @@ type Abort struct {
 	Change
 	// Covers ends all runs that were started at this time or before.
 	Covers time.Time `json:"covers"`
-	// Subsets is a hash of the subsets that the document had. Tags reach other subsets again.
-	Subsets uint64 `json:"subsets"`
 	// Revoked has the starts of complete runs that operators have taken back. Their promotions do not
 	// count, even if a later run has taken them over.
 	Revoked []time.Time `json:"revoked,omitempty"`
@@ -152,9 +177,30 @@ func (s State) History() []Change {
 	return history
 }
 
-// Outdated reports whether the document selects other instances than the state is about.
-func (s State) Outdated(spec *Spec) bool {
-	return s.Phase() != Idle && !SameSubsets(spec.Services, s.Run.Services) && (!s.aborted() || hashSubsets(spec.Services) != s.Abort.Subsets)
+// Outdated reports whether the document selects other instances than the run.
+func (s State) Outdated(spec *Spec) bool { return !SameSubsets(spec.Services, s.Run.Services) }
+
+// barred reports whether the document's subsets were aborted, and have not been started since.
+func (s State) barred(spec *Spec) bool {
+	if len(s.Bars) == 0 {
+		return false
+	}
+	subsets := hashSubsets(spec.Services)
+	return slices.ContainsFunc(s.Bars, func(b Bar) bool {
+		return b.Subsets == subsets && (s.Run.Subsets != subsets || !s.Run.Started.After(b.Covers))
+	})
+}
+
+// PhaseOf returns the phase of the version in the document. Once a run has ended, the document may
+// select other instances, which have not been started.
+func (s State) PhaseOf(spec *Spec) Phase {
+	switch phase := s.Phase(); {
+	case phase.InProgress() || !s.Outdated(spec) && phase != Idle:
+		return phase
+	case s.barred(spec):
+		return Aborted
+	}
+	return Idle
 }
 
 // Percent returns the share of users in the release's cohort. It is 0 unless the release is in
@@ -169,12 +215,12 @@ func (s State) Percent(spec *Spec) float64 {
 // Closed returns why tags do not reach the release, or [federation.ReleaseOpen]. Readiness only
 // matters until the first step: later, the loss of a zone must not move users.
 func (s State) Closed(spec *Spec, ready bool) federation.Closure {
-	switch current := !s.Outdated(spec); {
-	case current && s.aborted():
+	switch phase := s.PhaseOf(spec); {
+	case phase == Aborted:
 		return federation.ReleaseAborted
-	case !current && s.Phase().InProgress(): // other edges may still give its tag to many users
+	case phase.InProgress() && s.Outdated(spec): // other edges may still give its tag to many users
 		return federation.ReleaseChanged
-	case spec.Ready != nil && !ready && (!current || s.Latest().Percent == 0):
+	case spec.Ready != nil && !ready && (phase == Idle || s.Latest().Percent == 0):
 		return federation.ReleaseNotReady
 	}
 	return federation.ReleaseOpen
@@ -192,7 +238,9 @@ func (s State) Merge(other State) (merged State, changed bool) {
 	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), breakTie(a.Change, b.Change, a, b)) < 0) {
 		merged.Abort, changed = b, true
 	}
-	return merged, changed || merged.Generation != s.Generation
+	merged.Bars = mergeBars(s.Bars, other.Bars)
+	sameBars := slices.EqualFunc(merged.Bars, s.Bars, func(a, b Bar) bool { return a.Subsets == b.Subsets && a.Covers.Equal(b.Covers) })
+	return merged, changed || merged.Generation != s.Generation || !sameBars
 }
 
 // breakTie orders the results of two changes. Mostly they are the same change, whose edge and time in
@@ -223,6 +271,9 @@ func (s State) Validate(now time.Time) error {
 	if s.Abort != nil {
 		history, times = append(slices.Clip(history), s.Abort.Change), append(append(times, s.Abort.Covers, s.Abort.Knew), s.Abort.Revoked...)
 	}
+	for _, b := range s.Bars {
+		times = append(times, b.Covers)
+	}
 	for _, p := range s.Run.Promotions {
 		times = append(times, p.Time, p.Started)
 	}
@@ -247,6 +298,8 @@ func (s State) Validate(now time.Time) error {
 		return errors.New("a generation or a time is implausibly high")
 	case slices.ContainsFunc(times, func(t time.Time) bool { return t.Location() != time.UTC }): // some offsets cannot be encoded again
 		return errors.New("a time is not in UTC")
+	case len(s.Bars) > maxBars || slices.ContainsFunc(s.Bars, func(b Bar) bool { return s.Abort == nil || b.Covers.After(s.Abort.Covers) }):
+		return errors.New("it bars subsets that were not aborted")
 	case len(s.Run.Services) > MaxServices || len(s.Run.Promotions) > 4*MaxServices || s.Abort != nil && len(s.Abort.Revoked) > 4*MaxServices+1:
 		return errors.New("too many services")
 	}

@@ -69,7 +69,7 @@ func TestMergeIsASemilattice(t *testing.T) {
 			case CommandResume:
 				*s = s.Resume(by)
 			case CommandAbort:
-				*s = s.Aborted(spec, by)
+				*s = s.Aborted(spec, by, RevokeNewest)
 			}
 			if s.Generation <= before.Generation || compareJSON(merged(before, *s), *s) != 0 || s.Validate(noon) != nil {
 				t.Fatalf("seed %d: %+v does not replace %+v: %v", seed, *s, before, s.Validate(noon))
@@ -93,29 +93,29 @@ func TestAbortWins(t *testing.T) {
 	spec := releaseOf("r", "v2")
 	known := runningAt(spec, 1)
 	restarted, _ := known.Follow(releaseOf("r", "v3"), edgesAt(20))
-	secondRun := known.Aborted(spec, edgesAt(2)).Start(spec, operatorAt(3)).Advance(1, Baselines{}, edgesAt(4))
+	secondRun := known.Aborted(spec, edgesAt(2), RevokeNone).Start(spec, operatorAt(3)).Advance(1, Baselines{}, edgesAt(4))
 	for name, c := range map[string]struct {
 		aborted, elsewhere State
 		want               Phase
 	}{
-		"unless the edges have decided it, and the release is complete": {known.Aborted(spec, edgesAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Complete},
-		"over the completion of an unknown run":                         {State{}.Aborted(spec, operatorAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
-		"over later steps":                                              {known.Aborted(spec, edgesAt(5)), known.Advance(10, Baselines{}, edgesAt(9)).Advance(50, Baselines{}, edgesAt(10)), Aborted},
-		"over a completion":                                             {known.Aborted(spec, operatorAt(5)), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
-		"over a restart for a new document":                             {known.Aborted(spec, operatorAt(5)), restarted, Aborted},
-		"at an edge that knows no run":                                  {State{}.Aborted(spec, operatorAt(5)), known, Aborted},
-		"at an edge that knows an older run":                            {known.Aborted(spec, operatorAt(5)), secondRun, Aborted},
-		"at an edge whose clock is behind":                              {known.Aborted(spec, operatorAt(-3600)), known, Aborted},
-		"but not the analysis of an older run":                          {known.Aborted(spec, edgesAt(5)), secondRun, Running},
-		"and not over a later start":                                    {known.Aborted(spec, operatorAt(3600)), known.Aborted(spec, operatorAt(3600)).Start(spec, operatorAt(6)), Waiting},
+		"unless the edges have decided it, and the release is complete": {known.Aborted(spec, edgesAt(5), RevokeNone), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Complete},
+		"over the completion of an unknown run":                         {State{}.Aborted(spec, operatorAt(5), RevokeNewest), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
+		"over later steps":                                              {known.Aborted(spec, edgesAt(5), RevokeNone), known.Advance(10, Baselines{}, edgesAt(9)).Advance(50, Baselines{}, edgesAt(10)), Aborted},
+		"over a completion":                                             {known.Aborted(spec, operatorAt(5), RevokeNewest), known.Advance(100, baselinesOf("v1"), edgesAt(9)), Aborted},
+		"over a restart for a new document":                             {known.Aborted(spec, operatorAt(5), RevokeNewest), restarted, Aborted},
+		"at an edge that knows no run":                                  {State{}.Aborted(spec, operatorAt(5), RevokeNewest), known, Aborted},
+		"at an edge that knows an older run":                            {known.Aborted(spec, operatorAt(5), RevokeNewest), secondRun, Aborted},
+		"at an edge whose clock is behind":                              {known.Aborted(spec, operatorAt(-3600), RevokeNewest), known, Aborted},
+		"but not the analysis of an older run":                          {known.Aborted(spec, edgesAt(5), RevokeNone), secondRun, Running},
+		"and not over a later start":                                    {known.Aborted(spec, operatorAt(3600), RevokeNewest), known.Aborted(spec, operatorAt(3600), RevokeNewest).Start(spec, operatorAt(6)), Waiting},
 	} {
 		s := merged(c.elsewhere, c.aborted)
 		if s.Phase() != c.want || c.want == Aborted && (s.Percent(spec) != 0 || s.Closed(spec, true) != federation.ReleaseAborted || baselinesOf("v1", s).Of("users").Version != "v1") {
 			t.Errorf("%s: %s at %g%%, want %s", name, s.Phase(), s.Percent(spec), c.want)
 		}
 	}
-	first := known.Aborted(spec, Cause{Reason: "first", Time: noon})
-	if again := first.Aborted(spec, operatorAt(9)); again.Latest().Reason != "first" || again.Generation != first.Generation {
+	first := known.Aborted(spec, Cause{Reason: "first", Time: noon}, RevokeNone)
+	if again := first.Aborted(spec, operatorAt(9), RevokeNewest); again.Latest().Reason != "first" || again.Generation != first.Generation {
 		t.Errorf("a repeated abort changed the history: %+v", again)
 	}
 }
@@ -140,8 +140,24 @@ func TestNewDocument(t *testing.T) {
 	if _, changed := s.Follow(edited, edgesAt(5)); changed || s.Percent(edited) != 50 || edited.StepAt(50) != 2 || edited.PercentAfter(50) != 80 || edited.PercentAfter(80) != 100 {
 		t.Error("other steps must continue from the current percentage")
 	}
-	if aborted := s.Aborted(v2, operatorAt(5)); aborted.Closed(v3, true) != federation.ReleaseOpen || aborted.Aborted(v3, operatorAt(6)).Closed(v3, true) != federation.ReleaseAborted {
+	if aborted := s.Aborted(v2, operatorAt(5), RevokeNewest); aborted.Closed(v3, true) != federation.ReleaseOpen || aborted.Aborted(v3, operatorAt(6), RevokeNewest).Closed(v3, true) != federation.ReleaseAborted {
 		t.Error("tags must reach the next version until that is aborted too")
+	}
+}
+
+func TestAbortedSubsetsStayClosed(t *testing.T) {
+	v2, v3 := releaseOf("r", "v2"), releaseOf("r", "v3")
+	both := merged(State{}.Aborted(v2, operatorAt(1), RevokeNewest), State{}.Aborted(v3, operatorAt(2), RevokeNewest))
+	if both.PhaseOf(v2) != Aborted || both.PhaseOf(v3) != Aborted || both.PhaseOf(releaseOf("r", "v4")) != Idle {
+		t.Errorf("edges with different documents: %+v", both)
+	}
+	started := both.Start(v3, operatorAt(3))
+	rolledBack, _ := started.Follow(v2, edgesAt(4))
+	if started.PhaseOf(v3) != Waiting || rolledBack.Closed(v2, true) != federation.ReleaseAborted || rolledBack.Start(v2, operatorAt(5)).Closed(v2, true) != federation.ReleaseOpen {
+		t.Errorf("after a rollback to aborted subsets: %+v", rolledBack)
+	}
+	if phase := runningAt(v2, 100).PhaseOf(v3); phase != Idle {
+		t.Errorf("the version after a complete one is %s", phase)
 	}
 }
 
@@ -172,18 +188,20 @@ func TestBaselines(t *testing.T) {
 		got  Baselines
 		want string
 	}{
-		"in progress":                           {baselinesOf("v1", runningAt(a, 50)), "v1"},
-		"complete":                              {baselinesOf("v1", first), "v2"},
-		"the document names a third":            {baselinesOf("v9", first), "v9"},
-		"aborted":                               {baselinesOf("v1", first.Aborted(a, operatorAt(5))), "v1"},
-		"aborted, and started again":            {baselinesOf("v1", first.Aborted(a, operatorAt(5)).Start(a, operatorAt(6))), "v1"},
-		"two releases":                          {baselinesOf("v1", first, second), "v3"},
-		"the document names the first":          {baselinesOf("v2", first, second), "v3"},
-		"the second is aborted":                 {baselinesOf("v1", first, second.Aborted(b, operatorAt(5))), "v2"},
-		"the next version is aborted":           {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6))), "v2"},
-		"it is aborted before its start":        {baselinesOf("v1", first.Aborted(next, operatorAt(6))), "v2"},
-		"then the complete one is aborted too":  {baselinesOf("v1", first.Aborted(next, operatorAt(6)).Aborted(a, operatorAt(7))), "v1"},
-		"an abort arrives after the next start": {baselinesOf("v1", merged(first.Start(next, operatorAt(9)), first.Aborted(a, operatorAt(5)))), "v1"},
+		"in progress":                          {baselinesOf("v1", runningAt(a, 50)), "v1"},
+		"complete":                             {baselinesOf("v1", first), "v2"},
+		"the document names a third":           {baselinesOf("v9", first), "v9"},
+		"aborted":                              {baselinesOf("v1", first.Aborted(a, operatorAt(5), RevokeNewest)), "v1"},
+		"aborted, and started again":           {baselinesOf("v1", first.Aborted(a, operatorAt(5), RevokeNewest).Start(a, operatorAt(6))), "v1"},
+		"two releases":                         {baselinesOf("v1", first, second), "v3"},
+		"the document names the first":         {baselinesOf("v2", first, second), "v3"},
+		"the second is aborted":                {baselinesOf("v1", first, second.Aborted(b, operatorAt(5), RevokeNewest)), "v2"},
+		"the next version is aborted":          {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6), RevokeNewest)), "v2"},
+		"it is aborted before its start":       {baselinesOf("v1", first.Aborted(next, operatorAt(6), RevokeNewest)), "v2"},
+		"then the complete one is aborted too": {baselinesOf("v1", first.Aborted(next, operatorAt(6), RevokeNewest).Aborted(a, operatorAt(7), RevokeNewest)), "v1"},
+		"an edge with the old document gets the abort of the next": {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(a, operatorAt(6), RevokeNewest)), "v2"},
+		"the same by force":                     {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(a, operatorAt(6), RevokeAny)), "v1"},
+		"an abort arrives after the next start": {baselinesOf("v1", merged(first.Start(next, operatorAt(9)), first.Aborted(a, operatorAt(5), RevokeNewest))), "v1"},
 		"the document has named it since":       {baselinesOf("v1", settled), "v1"},
 	} {
 		routing := federation.ReleaseStates{Promotions: c.got.Unsettled()}.Baseline(&federation.Service{Name: "users", Baseline: new(c.got.declared["users"])})
@@ -194,7 +212,7 @@ func TestBaselines(t *testing.T) {
 	if _, changed := first.Settle(baselinesOf("v1", first), edgesAt(5)); changed || first.Expired(noon.AddDate(1, 0, 0)) || !settled.Expired(noon.AddDate(1, 0, 0)) {
 		t.Error("a promotion must stay for as long as the document names the old baseline")
 	}
-	aborted := first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6))
+	aborted := first.Start(next, operatorAt(5)).Aborted(next, operatorAt(6), RevokeNewest)
 	if s, changed := aborted.Settle(baselinesOf("v2", aborted), edgesAt(7)); !changed || s.Phase() != Aborted || s.Validate(noon) != nil || len(s.History()) != 5 {
 		t.Errorf("an aborted release must settle the promotion of an earlier run: %+v", s)
 	}
@@ -215,7 +233,7 @@ func TestCommandsThatDoNotFit(t *testing.T) {
 		{State{}, CommandPromote, "release r is idle, so promote does not fit; these commands do: start, abort"},
 		{runningAt(spec, 1), CommandStart, "these commands do: promote, pause, abort"},
 		{runningAt(spec, 100), CommandStart, "is complete since 2026-03-02T12:00:01Z"},
-		{runningAt(spec, 1).Aborted(spec, operatorAt(2)), CommandResume, "(ops: aborted on request), so resume does not fit; these commands do: start"},
+		{runningAt(spec, 1).Aborted(spec, operatorAt(2), RevokeNewest), CommandResume, "(ops: aborted on request), so resume does not fit; these commands do: start"},
 	} {
 		if err := c.state.Allows(spec, c.command); err == nil || !strings.Contains(err.Error(), c.want) || c.state.Allows(spec, CommandAbort) != nil {
 			t.Errorf("got %v, want %q", err, c.want)
@@ -291,7 +309,7 @@ func TestMissing(t *testing.T) {
 // FuzzState checks that an operator can abort and start again, whatever another edge has sent.
 func FuzzState(f *testing.F) {
 	spec := releaseOf("r", "v2")
-	for _, s := range []State{runningAt(spec, 10), runningAt(spec, 100).Aborted(spec, operatorAt(5))} {
+	for _, s := range []State{runningAt(spec, 10), runningAt(spec, 100).Aborted(spec, operatorAt(5), RevokeNewest)} {
 		data, _ := json.Marshal(s)
 		f.Add(data)
 	}
@@ -312,13 +330,13 @@ func FuzzState(f *testing.F) {
 		if _, err := json.Marshal(forged); err != nil {
 			t.Fatal(err)
 		}
-		aborted := merged(forged, forged.Aborted(spec, operatorAt(1)))
+		aborted := merged(forged, forged.Aborted(spec, operatorAt(1), RevokeNewest))
 		started := merged(aborted, aborted.Start(spec, operatorAt(2)))
 		if err := started.Validate(noon.Add(time.Minute)); aborted.Phase() != Aborted || started.Phase() != Waiting || err != nil {
 			t.Fatalf("%s, then %s: %v", aborted.Phase(), started.Phase(), err)
 		}
 		complete := started.Advance(100, baselinesOf("v1"), operatorAt(3))
-		if s := merged(complete.Aborted(spec, operatorAt(4)), forged); baselinesOf("v1", s).Of("users").Version == "v2" {
+		if s := merged(complete.Aborted(spec, operatorAt(4), RevokeNewest), forged); baselinesOf("v1", s).Of("users").Version == "v2" {
 			t.Fatalf("a complete release cannot be taken back: %+v", s)
 		}
 	})

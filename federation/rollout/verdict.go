@@ -58,7 +58,7 @@ func Judge(spec *Spec, reports Reports, percent float64) (verdicts []Verdict) {
 const (
 	errorsMargin, slowMargin, plainMargin = 0.01, 0.05, 0.1
 	plainSeconds                          = 30
-	minExcess                             = 10 // bad requests
+	minExcess                             = 3 // bad requests
 )
 
 func (v Verdict) excessErrors(a Analysis, margin float64) string {
@@ -71,7 +71,7 @@ func (v Verdict) Doubt(a Analysis) string {
 }
 
 func (v Verdict) excess(what string, canary, baseline uint64, tolerate, margin float64) string {
-	usual := (float64(baseline) + 1) / (float64(v.Baseline.Requests) + 2) // one half without requests
+	usual := (float64(baseline) + 0.1) / (float64(v.Baseline.Requests) + 1) // 10% without requests
 	if canary < minExcess || float64(canary) <= (tolerate*usual+margin)*float64(v.Canary.Requests) {
 		return ""
 	}
@@ -98,7 +98,7 @@ func (f finding) describe(service string) string {
 	if f.zone != "" {
 		where = " at the edges of " + f.zone
 	}
-	return fmt.Sprintf("%s: the canaries had %d of %d %s in the last %s%s, with %.3g%% of the requests", service, f.Canary, f.All, f.signal, f.length, where, 100*f.share())
+	return fmt.Sprintf("%s: the canaries had %.3g%% of the requests, but %d of all %d %s in the last %s%s", service, 100*f.share(), f.Canary, f.All, f.signal, f.length, where)
 }
 
 // zonesWeight is the part of the odds that goes to single zones. Harm in one of many zones would

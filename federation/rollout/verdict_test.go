@@ -18,13 +18,13 @@ func TestJudge(t *testing.T) {
 	}{
 		"silence":                 {nil, ""},
 		"healthy":                 {[]Report{reportOf("az1", fair, fair)}, ""},
-		"errors":                  {[]Report{reportOf("az1", bad, fair)}, "web: the canaries had 65 of 445 errors in the last 4s, with 5% of the requests"},
+		"errors":                  {[]Report{reportOf("az1", bad, fair)}, "web: the canaries had 5% of the requests, but 65 of all 445 errors in the last 4s"},
 		"slow answers":            {[]Report{reportOf("az1", fair, bad)}, "answers slower than 1s"},
 		"too little at one edge":  {[]Report{reportOf("az1", weak, none)}, ""},
-		"enough at all edges":     {[]Report{reportOf("az1", weak, none), reportOf("az2", weak, none), reportOf("az3", weak, none)}, "33 of 195 errors"},
+		"enough at all edges":     {[]Report{reportOf("az1", weak, none), reportOf("az2", weak, none), reportOf("az3", weak, none)}, "33 of all 195 errors"},
 		"one zone":                {[]Report{reportOf("az1", fair, none), reportOf("az2", bad, none), reportOf("az3", fair, none)}, "at the edges of az2"},
 		"hidden by a long past":   {[]Report{reportOf("az1", fair.add(bad), none)}, ""},
-		"shown by a later window": {[]Report{lately}, "65 of 445 errors in the last 20s"},
+		"shown by a later window": {[]Report{lately}, "65 of all 445 errors in the last 20s"},
 	} {
 		reports := Reports{}
 		for _, r := range test.reports {

@@ -26,7 +26,9 @@ func Line(r *api.Release, now time.Time) string {
 		}
 	}
 	for _, tags := range s.LostTags {
-		parts = append(parts, tags.Service+" drops release tags")
+		if tags.Lost > 0 {
+			parts = append(parts, tags.Service+" drops release tags")
+		}
 	}
 	for _, warning := range s.Warnings {
 		parts = append(parts, "warning: "+warning)

@@ -100,6 +100,10 @@ func facts(r *api.Release, now time.Time) (rows [][]string) {
 		add("check", "%s: %s%s", check.Name, check.Outcome, inParentheses(check.Detail))
 	}
 	for _, tags := range s.LostTags {
+		if tags.Lost == 0 {
+			add("lanes", "%s passes on baggage, but not x-release-tag; all %d calls stayed in their lanes", tags.Service, tags.Restored)
+			continue
+		}
 		add("lost tags", "%s dropped the tag in %d calls, last %s: %d left their lane, baggage kept %d in it",
 			tags.Service, tags.Lost+tags.Restored, ago(tags.Last, now), tags.Lost, tags.Restored)
 	}
