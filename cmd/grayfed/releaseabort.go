@@ -64,12 +64,12 @@ func (c *releaseCall) abort(ctx context.Context, edges []*api.Client) error {
 	for _, warning := range release.Status.Warnings {
 		c.command.PrintErrln("warning:", releaseview.Printable(warning))
 	}
-	if release.Status.StillBaseline {
-		return exitError{exitConflict, fmt.Errorf("users still get release %s as the baseline", c.name)}
-	}
 	if behind := releaseview.Behind(&release.Status); behind != nil {
 		return exitError{exitUnavailable, fmt.Errorf("%s did not confirm the abort within %s and may still serve the release; gossip keeps trying, and --edge sends the abort directly",
 			strings.Join(behind, ", "), abortWait)}
+	}
+	if release.Status.StillBaseline {
+		return exitError{exitConflict, fmt.Errorf("users still get release %s as the baseline", c.name)}
 	}
 	return nil
 }

@@ -74,6 +74,9 @@ func TestWhatCountsAgainstARelease(t *testing.T) {
 			}
 		})
 		spec := &rollout.Spec{Release: &federation.Release{Name: "v2-beta"}, Analysis: rollout.Analysis{SlowOver: 1 << 60}}
+		if c.want.Slow > 0 {
+			spec.Analysis.SlowOver = 0
+		}
 		lanes.SetReleases([]lane.Release{{Spec: spec, Percent: 5, Meters: map[string]*rollout.Meter{"users": meter}}})
 		g.Forwarder.SetZoneDead(c.deadZone, c.deadZone != "")
 		prepare(x)

@@ -192,7 +192,8 @@ type Outcome struct {
 	// Release is the one that was decided on; "" is the baseline.
 	Release string
 	Failed  bool
-	// Abandoned means that the client has given up waiting, which counts as a slow answer.
+	// Abandoned means that the client has given up waiting, which counts as a slow answer. A client that
+	// leaves at once has another reason, and does not count.
 	Abandoned bool
 	// Latency is the time until the response header, or 0 if it says nothing about the version.
 	Latency time.Duration
@@ -200,7 +201,7 @@ type Outcome struct {
 
 // Observe counts a measured request for the analysis.
 func (a *Assigner) Observe(s *Request, o Outcome, now time.Time) {
-	if m := s.measured; o.Release == "" || o.Release == m.cohort.name {
+	if m := s.measured; (o.Release == "" || o.Release == m.cohort.name) && (!o.Abandoned || o.Latency >= m.slowOver/4) {
 		m.meter.Observe(rollout.Request{Canary: o.Release != "", Failed: o.Failed, Slow: o.Abandoned || o.Latency > m.slowOver, User: s.user}, now.Sub(a.epoch))
 	}
 }

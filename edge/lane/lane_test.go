@@ -241,10 +241,10 @@ func TestCoarseKeyOfAnotherReleaseKeepsUsersApart(t *testing.T) {
 
 func TestObserve(t *testing.T) {
 	g := newRig(50, byUser)
-	for _, o := range []lane.Outcome{{Release: "r", Failed: true}, {Release: "r", Latency: 2 * time.Second}, {Latency: time.Second}, {Release: "other", Failed: true}} {
+	for _, o := range []lane.Outcome{{Release: "r", Failed: true}, {Release: "r", Latency: 2 * time.Second}, {Latency: time.Second}, {Abandoned: true, Latency: time.Millisecond}, {Release: "r", Abandoned: true, Latency: time.Second / 2}, {Release: "other", Failed: true}} {
 		g.Observe(&g.send("orders", inIP, true).lane, o, time.Now())
 	}
-	if r := g.meter.Flush(50, 0); r.Canary != (rollout.Counts{Requests: 2, Errors: 1, Slow: 1}) || r.Baseline != (rollout.Counts{Requests: 1}) {
+	if r := g.meter.Flush(50, 0); r.Canary != (rollout.Counts{Requests: 3, Errors: 1, Slow: 2}) || r.Baseline != (rollout.Counts{Requests: 1}) {
 		t.Errorf("canary %+v, baseline %+v", r.Canary, r.Baseline)
 	}
 }

@@ -105,19 +105,16 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 // keepsBaseline returns why an abort must not bring back the baselines that a complete release has
 // replaced, or "". That would be an outage, or the abort may be meant for another version.
 func (m *Manager) keepsBaseline(v *view, spec *rollout.Spec) string {
-	promotions := v.overrides(spec.Name)
-	if promotions == nil || v.states[spec.Name].Outdated(spec) {
-		return ""
-	}
-	if edge, known := m.dissenter(v, spec.Name); known {
+	if edge, known := m.dissenter(v, spec.Name); known && v.overrides(spec.Name) != nil && !v.states[spec.Name].Phase().InProgress() {
 		return "edge " + edge + " has another document for the release"
 	}
+	// Other edges may have completed a release that is still in progress here.
 	states := maps.Clone(v.states)
 	states[spec.Name] = states[spec.Name].Aborted(spec, rollout.Cause{Client: m.self}, rollout.RevokeNewest)
 	after := rollout.NewBaselines(v.documents.Services, states)
-	for _, p := range promotions {
-		if old := after.Of(p.Service); !m.hasInstance(v, p.Service, old) {
-			return fmt.Sprintf("the old baseline of %s (%s) has no healthy instance", p.Service, old)
+	for _, service := range slices.Sorted(maps.Keys(spec.Services)) {
+		if old := after.Of(service); !m.hasInstance(v, service, old) {
+			return fmt.Sprintf("the old baseline of %s (%s) has no healthy instance", service, old)
 		}
 	}
 	return ""
@@ -158,7 +155,7 @@ func (v *view) obstacle(spec *rollout.Spec) string {
 	if rival, service := rollout.Rival(spec, v.states); rival != "" {
 		return fmt.Sprintf("release %s of the same service %s is %s; abort that one, or wait until it is complete", rival, service, v.states[rival].Phase())
 	}
-	length, own, isNew := len(spec.Name), len(spec.Name), false
+	length, own := len(spec.Name), len(spec.Name)
 	for name, s := range v.states {
 		if s.Phase().InProgress() && name != spec.Name {
 			if length += len(name) + 1; s.Run.Workspace == spec.Workspace {
@@ -166,11 +163,8 @@ func (v *view) obstacle(spec *rollout.Spec) string {
 			}
 		}
 	}
-	for service, selector := range spec.Services {
-		isNew = isNew || !selector.Equal(v.baselines.Of(service))
-	}
 	switch {
-	case !isNew:
+	case v.isBaseline(spec):
 		return "its subsets are the baselines already"
 	case length > route.MaxTagLength || own > maxOwnNames:
 		return fmt.Sprintf("the names of releases in progress may take %d bytes of x-release-tag, and %d in one workspace; wait until some have ended", route.MaxTagLength, maxOwnNames)

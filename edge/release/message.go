@@ -97,7 +97,7 @@ func (m *Manager) sendStatus() {
 
 // sendAbort sends only the abort of a state, which usually fits into one packet.
 func (m *Manager) sendAbort(s rollout.State) {
-	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort, Bars: s.Bars}}})
+	m.send("", message{States: []rollout.State{{Release: s.Release, Generation: s.Generation, Abort: s.Abort, Bars: s.Bars, Revoked: s.Revoked}}})
 }
 
 // abort puts an aborted state into effect at all edges, and has it written to etcd.

@@ -24,11 +24,8 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 		Confirmed: m.isConfirmed(state), Missing: notNil(facts.Missing), Analysis: notNil(facts.Verdicts), Checks: notNil(facts.Checks),
 		LostTags: lostTags(statuses, facts.Now), Warnings: notNil(m.warnings(v, spec, facts.Verdicts)), History: notNil(state.History()),
 	}
-	if v.specs[spec.Name] == nil {
+	if s.StillBaseline = s.Phase == rollout.Aborted && v.isBaseline(spec); s.StillBaseline || v.specs[spec.Name] == nil {
 		s.Commands = []rollout.Command{rollout.CommandAbort}
-	}
-	for service, selector := range spec.Services {
-		s.StillBaseline = s.StillBaseline || s.Phase == rollout.Aborted && v.baselines.Of(service).Equal(selector)
 	}
 	if s.Step = spec.StepAt(s.Percent); s.Phase == rollout.Complete {
 		s.Percent = 100
@@ -88,6 +85,16 @@ func (v *view) summarize(spec *rollout.Spec, state rollout.State, facts rollout.
 	return rollout.Hold{Reason: text}
 }
 
+// isBaseline reports whether each subset of a release is the baseline of its service.
+func (v *view) isBaseline(spec *rollout.Spec) bool {
+	for service, selector := range spec.Services {
+		if !selector.Equal(v.baselines.Of(service)) {
+			return false
+		}
+	}
+	return true
+}
+
 // overrides returns the promotions of a release that decide a baseline.
 func (v *view) overrides(release string) (promotions []rollout.Promotion) {
 	for _, p := range v.states[release].Promotions() {
@@ -120,6 +127,8 @@ func (m *Manager) warnings(v *view, spec *rollout.Spec, verdicts []rollout.Verdi
 			if !m.hasInstance(v, service, baseline) {
 				warn("the baseline of %s (%s) has no healthy instance, so its users get 503", service, baseline)
 			}
+		case !v.isBaseline(spec):
+			warn("users still get %s of %s, which is its baseline", baseline, service)
 		case v.baselines.Override(service) == nil:
 			warn("users still get %s of %s, because its Service document names that as the baseline; change it, or use grayfed rollback", baseline, service)
 		default:

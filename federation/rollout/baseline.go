@@ -29,17 +29,21 @@ func (s State) Promotions() []Promotion {
 }
 
 func (s State) isRevoked(p Promotion) bool {
-	return s.Abort != nil && slices.ContainsFunc(s.Abort.Revoked, p.Started.Equal) || s.aborted() && p.Started.Equal(s.Run.Started) && p.Started.After(s.Abort.Knew)
+	// Forged times can fill s.Revoked, but an operator can always replace s.Abort.
+	return slices.ContainsFunc(s.Revoked, p.Started.Equal) || s.Abort != nil && slices.ContainsFunc(s.Abort.Revoked, p.Started.Equal) ||
+		s.aborted() && p.Started.Equal(s.Run.Started) && p.Started.After(s.Abort.Knew)
 }
 
-// newestOfEachService drops the promotions that a later one in the list has replaced.
-func newestOfEachService(all []Promotion) (newest []Promotion) {
-	for i, p := range all {
-		if !slices.ContainsFunc(all[i+1:], func(later Promotion) bool { return later.Service == p.Service }) {
-			newest = append(newest, p)
+// latestOfEachService keeps the last two promotions of each service, so that the last can be revoked.
+func latestOfEachService(all []Promotion) (latest []Promotion) {
+	kept := make(map[string]int)
+	for _, p := range slices.Backward(all) {
+		if kept[p.Service]++; kept[p.Service] <= 2 {
+			latest = append(latest, p)
 		}
 	}
-	return newest
+	slices.Reverse(latest)
+	return latest
 }
 
 // Baselines says which subset is the baseline of each service.

@@ -85,7 +85,7 @@ func (s State) Start(spec *Spec, by Cause) State {
 	}
 	next.Run = Run{
 		Workspace: spec.Workspace, Started: started, Subsets: hashSubsets(spec.Services), Services: subsets, Measured: later(by.Time, s.Run.Measured.Add(1)), StepBegan: by.Time,
-		Promotions: newestOfEachService(s.Promotions()), History: next.Run.History,
+		Promotions: latestOfEachService(s.Promotions()), History: next.Run.History,
 	}
 	return next
 }
@@ -180,10 +180,16 @@ func (s State) Aborted(spec *Spec, by Cause, revoke Revocation) State {
 	if !abort.Automatic {
 		abort.Covers = later(abort.Covers.Add(1), by.Time)
 	}
-	abort.Revoked = s.revoked(spec, revoke)
+	if abort.Revoked = s.revoked(spec, revoke); revoke == RevokeNone {
+		abort.Knew = abort.Covers
+	}
 	by.Reason = cmp.Or(by.Reason, "aborted on request")
 	abort.Change = Change{Generation: s.Generation + 1, Action: string(CommandAbort), Phase: Aborted, Cause: by}
-	next.Release, next.Abort, next.Bars = spec.Name, &abort, mergeBars(s.Bars, []Bar{{hashSubsets(spec.Services), abort.Covers}})
+	bars := []Bar{{hashSubsets(spec.Services), abort.Covers}}
+	if s.Phase().InProgress() { // the document may be ahead of the run
+		bars = append(bars, Bar{hashSubsets(s.Run.Services), abort.Covers})
+	}
+	next.Release, next.Abort, next.Bars, next.Revoked = spec.Name, &abort, mergeBars(s.Bars, bars), mergeRevoked(s.Revoked, abort.Revoked)
 	if s.aborted() && s.PhaseOf(spec) == Aborted && len(next.Promotions()) == len(s.Promotions()) {
 		abort.Change = s.Abort.Change // a repetition
 	} else {

@@ -41,6 +41,8 @@ type State struct {
 	Abort      *Abort `json:"abort,omitempty"`
 	// Bars has the subsets that were aborted last, the oldest first. Edges may have had different documents.
 	Bars []Bar `json:"bars,omitempty"`
+	// Revoked has the latest of Abort.Revoked of all aborts, so that a later abort does not undo them.
+	Revoked []time.Time `json:"revoked,omitempty"`
 }
 
 // Bar keeps requests from aborted subsets until an operator starts them again. So a rollback of the
@@ -50,7 +52,13 @@ type Bar struct {
 	Covers  time.Time `json:"covers"`  // see Abort
 }
 
-const maxBars = 8
+const maxBars, maxRevoked = 8, 8
+
+// mergeRevoked returns the latest times of two lists, in order.
+func mergeRevoked(a, b []time.Time) []time.Time {
+	all := slices.CompactFunc(slices.SortedFunc(slices.Values(slices.Concat(a, b)), time.Time.Compare), time.Time.Equal)
+	return all[max(0, len(all)-maxRevoked):]
+}
 
 // mergeBars returns the latest bar of each of the latest subsets.
 func mergeBars(a, b []Bar) (bars []Bar) {
@@ -93,7 +101,8 @@ type Abort struct {
 	// Revoked has the starts of complete runs that operators have taken back. Their promotions do not
 	// count, even if a later run has taken them over.
 	Revoked []time.Time `json:"revoked,omitempty"`
-	// Knew is the start of the newest run that the aborting edge knew.
+	// Knew is the start of the newest run that the aborting edge knew. If a later run has completed, that is
+	// revoked too.
 	Knew time.Time `json:"knew"`
 	// Automatic is set for a decision of the edges. It does not undo a completion: it may come from a
 	// zone that was cut off for hours, and the old instances may be gone by then.
@@ -187,14 +196,29 @@ func (s State) barred(spec *Spec) bool {
 	}
 	subsets := hashSubsets(spec.Services)
 	return slices.ContainsFunc(s.Bars, func(b Bar) bool {
-		return b.Subsets == subsets && (s.Run.Subsets != subsets || !s.Run.Started.After(b.Covers))
+		return b.Subsets == subsets && (s.Run.Subsets != subsets || !s.Run.Started.After(b.Covers)) && !s.completedAfter(spec, b.Covers)
 	})
+}
+
+// completedAfter reports whether runs that started after a time have made all of the document's subsets baselines.
+func (s State) completedAfter(spec *Spec, after time.Time) bool {
+	promotions := s.Promotions()
+	for service, selector := range spec.Services {
+		if !slices.ContainsFunc(promotions, func(p Promotion) bool {
+			return p.Service == service && p.Baseline.Equal(selector) && p.Started.After(after)
+		}) {
+			return false
+		}
+	}
+	return true
 }
 
 // PhaseOf returns the phase of the version in the document. Once a run has ended, the document may
 // select other instances, which have not been started.
 func (s State) PhaseOf(spec *Spec) Phase {
 	switch phase := s.Phase(); {
+	case phase == Aborted && !s.Outdated(spec) && !s.barred(spec) && s.completedAfter(spec, s.Run.Started.Add(-1)): // the abort was for another version
+		return Complete
 	case phase.InProgress() || !s.Outdated(spec) && phase != Idle:
 		return phase
 	case s.barred(spec):
@@ -238,9 +262,9 @@ func (s State) Merge(other State) (merged State, changed bool) {
 	if a, b := s.Abort, other.Abort; b != nil && (a == nil || cmp.Or(a.Covers.Compare(b.Covers), b.Time.Compare(a.Time), breakTie(a.Change, b.Change, a, b)) < 0) {
 		merged.Abort, changed = b, true
 	}
-	merged.Bars = mergeBars(s.Bars, other.Bars)
+	merged.Bars, merged.Revoked = mergeBars(s.Bars, other.Bars), mergeRevoked(s.Revoked, other.Revoked)
 	sameBars := slices.EqualFunc(merged.Bars, s.Bars, func(a, b Bar) bool { return a.Subsets == b.Subsets && a.Covers.Equal(b.Covers) })
-	return merged, changed || merged.Generation != s.Generation || !sameBars
+	return merged, changed || merged.Generation != s.Generation || !sameBars || !slices.EqualFunc(merged.Revoked, s.Revoked, time.Time.Equal)
 }
 
 // breakTie orders the results of two changes. Mostly they are the same change, whose edge and time in
@@ -267,7 +291,7 @@ func compareJSON(a, b any) int {
 // grow with now, so an operator can always continue above a forged value.
 func (s State) Validate(now time.Time) error {
 	limit, history := now.AddDate(10, 0, 0), s.Run.History
-	times := []time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}
+	times := append([]time.Time{s.Run.Started, s.Run.Measured, s.Run.StepBegan}, s.Revoked...)
 	if s.Abort != nil {
 		history, times = append(slices.Clip(history), s.Abort.Change), append(append(times, s.Abort.Covers, s.Abort.Knew), s.Abort.Revoked...)
 	}

@@ -156,6 +156,12 @@ func TestAbortedSubsetsStayClosed(t *testing.T) {
 	if started.PhaseOf(v3) != Waiting || rolledBack.Closed(v2, true) != federation.ReleaseAborted || rolledBack.Start(v2, operatorAt(5)).Closed(v2, true) != federation.ReleaseOpen {
 		t.Errorf("after a rollback to aborted subsets: %+v", rolledBack)
 	}
+	if s := runningAt(v2, 50).Aborted(v3, operatorAt(2), RevokeNewest).Start(v3, operatorAt(3)); !s.barred(v2) {
+		t.Error("an edge with the next document must bar the version that was running")
+	}
+	if phase := runningAt(v2, 100).Aborted(v3, operatorAt(2), RevokeNewest).PhaseOf(v2); phase != Complete {
+		t.Errorf("a complete version is %s after the abort of the next", phase)
+	}
 	if phase := runningAt(v2, 100).PhaseOf(v3); phase != Idle {
 		t.Errorf("the version after a complete one is %s", phase)
 	}
@@ -200,9 +206,11 @@ func TestBaselines(t *testing.T) {
 		"it is aborted before its start":       {baselinesOf("v1", first.Aborted(next, operatorAt(6), RevokeNewest)), "v2"},
 		"then the complete one is aborted too": {baselinesOf("v1", first.Aborted(next, operatorAt(6), RevokeNewest).Aborted(a, operatorAt(7), RevokeNewest)), "v1"},
 		"an edge with the old document gets the abort of the next": {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(a, operatorAt(6), RevokeNewest)), "v2"},
-		"the same by force":                     {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(a, operatorAt(6), RevokeAny)), "v1"},
-		"an abort arrives after the next start": {baselinesOf("v1", merged(first.Start(next, operatorAt(9)), first.Aborted(a, operatorAt(5), RevokeNewest))), "v1"},
-		"the document has named it since":       {baselinesOf("v1", settled), "v1"},
+		"the same by force":                       {baselinesOf("v1", first.Start(next, operatorAt(5)).Aborted(a, operatorAt(6), RevokeAny)), "v1"},
+		"a later abort of another edge keeps it":  {baselinesOf("v1", merged(first.Aborted(a, operatorAt(5), RevokeNewest), first.Aborted(a, operatorAt(6), RevokeNone))), "v1"},
+		"an edge without the run revokes nothing": {baselinesOf("v1", merged(first, State{}.Aborted(a, operatorAt(6), RevokeNone))), "v2"},
+		"an abort arrives after the next start":   {baselinesOf("v1", merged(first.Start(next, operatorAt(9)), first.Aborted(a, operatorAt(5), RevokeNewest))), "v1"},
+		"the document has named it since":         {baselinesOf("v1", settled), "v1"},
 	} {
 		routing := federation.ReleaseStates{Promotions: c.got.Unsettled()}.Baseline(&federation.Service{Name: "users", Baseline: new(c.got.declared["users"])})
 		if got := c.got.Of("users").Version; got != c.want || routing.Version != c.want {
