@@ -184,7 +184,7 @@ configbench: build ## Measure grayfed apply: latency, 10,000 routes, killed proc
 SIMULATION_FLAGS ?= -full
 
 .PHONY: releasebench
-releasebench: build ## Measure releases: aborts, a harmful canary, 1,000,000 users, false alarms, cost
+releasebench: build ## Measure releases: aborts, a harmful canary, 1,000,000 users, false alarms, cost (17 minutes)
 	go build -trimpath -o bin/peerbench ./cmd/peerbench
 	@failed=; for mode in abort abort-no-etcd release-harm release-users release-cost; do \
 		echo "== $$mode"; bin/peerbench -mode $$mode $(PEERBENCH_FLAGS) || failed="$$failed $$mode"; \
