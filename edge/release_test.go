@@ -338,13 +338,15 @@ func TestAbortOfACompleteReleaseCausesNoOutage(t *testing.T) {
 	f.awaitRelease(nil, `"percent":10`)
 	r.command("r", rollout.CommandPromote)
 
-	// A trial that names the new baseline settles nothing, because it may be reverted.
+	// A trial that names the new baseline settles nothing and makes no abort safe, because it may be reverted.
 	r.begin("default", api.ActionApply, trialOf(gradualDocuments("v2", "v2", "steps: [{ percent: 10 }]"), time.Hour))
 	f.awaitRelease(nil, `"phase":"complete"`, `"warnings":[]`)
+	r.command("r", rollout.CommandAbort)
 	r.ends("default", r.begin("default", api.ActionRollback, api.Proposal{}), federation.GenerationReverted, "")
+	f.awaitRelease(nil, `"phase":"aborted"`, `"still_baseline":true`, "the old baseline of users (version=v1) has no healthy instance; abort --force")
+	must(t, sides(f.edges, 0, "", "v2"))
 
 	r.command("r", rollout.CommandAbort)
-	f.awaitRelease(nil, `"phase":"aborted"`, `"still_baseline":true`, "the old baseline of users (version=v1) has no healthy instance; abort --force")
 	must(t, sides(f.edges, 0, "", "v2"))
 	f.serve(0, "users", "v1", nil)
 	r.command("r", rollout.CommandAbort)

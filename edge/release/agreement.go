@@ -66,8 +66,13 @@ func (m *Manager) allAgree(v *view, release string) bool {
 	return edge == "" && m.opts.Federation.Serves() && !m.allTentative(v)
 }
 
+// isTentative reports whether the documents of a view may still be reverted, or have been replaced already.
+func (m *Manager) isTentative(v *view) bool {
+	return m.opts.Tentative() || m.view.Load().documents != v.documents
+}
+
 func (m *Manager) allTentative(v *view) bool {
-	return m.opts.Tentative() && !slices.ContainsFunc(slices.Collect(maps.Values(m.statuses(v))), func(s status) bool { return !s.Tentative })
+	return m.isTentative(v) && !slices.ContainsFunc(slices.Collect(maps.Values(m.statuses(v))), func(s status) bool { return !s.Tentative })
 }
 
 // describeDissent completes "the next step waits, because".

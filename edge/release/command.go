@@ -108,6 +108,9 @@ func (m *Manager) keepsBaseline(v *view, spec *rollout.Spec) string {
 	if edge, known := m.dissenter(v, spec.Name); known && v.overrides(spec.Name) != nil && !v.states[spec.Name].Phase().InProgress() {
 		return "edge " + edge + " has another document for the release"
 	}
+	if _, settles := v.states[spec.Name].Settle(v.baselines, rollout.Cause{}); settles && m.isTentative(v) && !v.states[spec.Name].Phase().InProgress() {
+		return "a change of its Service documents may still be reverted"
+	}
 	// Other edges may have completed a release that is still in progress here.
 	states := maps.Clone(v.states)
 	states[spec.Name] = states[spec.Name].Aborted(spec, rollout.Cause{Client: m.self}, rollout.RevokeNewest)

@@ -80,7 +80,7 @@ func (m *Manager) send(edge string, msg message) {
 }
 
 func (m *Manager) ownStatus(v *view) status {
-	s := status{Digest: v.digest, ReachesEtcd: m.opts.Federation.ReachesEtcd(), Documents: v.hashes(), Tentative: m.opts.Tentative()}
+	s := status{Digest: v.digest, ReachesEtcd: m.opts.Federation.ReachesEtcd(), Documents: v.hashes(), Tentative: m.isTentative(v)}
 	for _, loss := range m.opts.Lanes.Losses() {
 		s.LostTags = append(s.LostTags, api.LostTags(loss))
 	}

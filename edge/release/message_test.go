@@ -130,6 +130,20 @@ func TestEdgesJudgeTogether(t *testing.T) {
 	}
 }
 
+// A view may have the documents of a trial that has been reverted since.
+func TestReplacedDocumentsDecideNothing(t *testing.T) {
+	r := newRig(t, "a")
+	r.merge(r.running())
+	before := r.view.Load()
+	if !r.allAgree(before, "r") {
+		t.Fatal("an edge does not agree with itself")
+	}
+	_ = r.Activate(new(*before.documents), func() error { return nil })
+	if r.allAgree(before, "r") || !r.ownStatus(before).Tentative {
+		t.Error("replaced documents count as final")
+	}
+}
+
 func TestLeader(t *testing.T) {
 	up := status{ReachesEtcd: true}
 	for want, statuses := range map[string]map[string]status{"a": {"a": up, "b": up}, "b": {"a": {}, "b": up, "c": up}, "c": {"c": {}, "d": {}}} {

@@ -63,8 +63,12 @@ func (s *state) problem() error {
 	return errors.Join(all...)
 }
 
-// Tentative reports whether the edge runs a generation that may still be reverted.
+// Tentative reports whether the edge runs a generation that may still be reverted. That includes any
+// generation that is being activated, because the target has it before the state says what it is.
 func (m *Manager) Tentative() bool {
+	if m.activating.Load() { // before the state, which is stored first
+		return true
+	}
 	for _, w := range m.state.Load().workspaces {
 		if w.Pointer.InProgress() && w.Generation == w.Pointer.Number {
 			return true

@@ -118,6 +118,39 @@ func TestNoDecisionBeforeTheEdgesAreKnown(t *testing.T) {
 	awaitSnapshot(t, m, "the trial is reverted", func(snap *snapshot) bool { return snap.Workspace("a").Pointer.State == reverted })
 }
 
+// observedTarget is a [Target] that calls a function at each activation.
+type observedTarget struct {
+	anyDocuments
+	onActivate func()
+}
+
+func (o observedTarget) Activate(*config.Documents, time.Time) error { o.onActivate(); return nil }
+
+// Releases act on documents as soon as the target has them, which is before the state is stored.
+func TestTrialIsTentativeWhileItIsActivated(t *testing.T) {
+	var manager atomic.Pointer[Manager]
+	var wasTentative atomic.Bool
+	m := startManager(t, func(o *Options) {
+		o.KnowsEdges = func() bool { return false } // the trial does not end
+		o.Target = observedTarget{onActivate: func() {
+			if m := manager.Load(); m != nil {
+				wasTentative.Store(m.Tentative())
+			}
+		}}
+	})
+	awaitSnapshot(t, m, "the edge is not tentative", func(*snapshot) bool { return !m.Tentative() })
+	manager.Store(m)
+	b, err := m.store.Build("a", []bundle.Document{{Name: "Service/users", Text: "{ apiVersion: grayfed/v1, kind: Service, metadata: { name: users }, spec: { baseline: { version: v2 } } }\n"}}, new(bundle.Bundle))
+	must(t, err)
+	g := &federation.Generation{Workspace: "a", Number: 1, ID: "g1", Bundle: b.Hash, State: inTrial, Edge: "e2", Rollout: federation.Rollout{Zone: "az2"}}
+	must(t, m.store.Commit(t.Context(), bundle.Since{}, g, new(bundle.Bundle), b))
+	awaitSnapshot(t, m, "the edge has followed the trial", func(*snapshot) bool { return m.state.Load().workspaces["a"] != nil })
+	must(t, m.state.Load().problem())
+	if !wasTentative.Load() || !m.Tentative() {
+		t.Errorf("tentative during the activation: %t, after it: %t", wasTentative.Load(), m.Tentative())
+	}
+}
+
 // Such an edge would be ready, and answer every request with 404.
 func TestEdgeDoesNotStartWithoutItsFormerFiles(t *testing.T) {
 	_, err := New(Options{
