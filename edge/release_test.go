@@ -134,6 +134,7 @@ func (f *fleet) awaitRelease(load func(), texts ...string) (status api.ReleaseSt
 			}
 			return nil
 		})
+		r.edge.releases.Refresh() // the status changes a moment before the routing
 	}
 	return status
 }
@@ -190,9 +191,13 @@ func TestReleaseFromStartToBaseline(t *testing.T) {
 	if want := "start 0 ops, step 20 grayfed, step 50 grayfed, pause 50 ops, resume 50 ops, promote 100 ops, "; actions(status) != want || status.Generation != 6 {
 		t.Errorf("history of generation %d: %s\nwant %s", status.Generation, actions(status), want)
 	}
-	if events, err := b.api.LatestEvents(t.Context()); err != nil || !strings.Contains(toJSON(events), `"status":"complete","release":"r","generation":6,"author":"ops"`) {
-		t.Errorf("events: %s, %v", toJSON(events), err)
-	}
+	eventually(t, "the completion is an event", func() error {
+		events, err := b.api.LatestEvents(t.Context())
+		if err == nil && !strings.Contains(toJSON(events), `"status":"complete","release":"r","generation":6,"author":"ops"`) {
+			err = errors.New(toJSON(events))
+		}
+		return err
+	})
 	f.awaitSides(0, "", "v2")
 
 	// The old baseline in a document changes nothing, until a document has named the new one.
@@ -396,8 +401,8 @@ func TestTrialDoesNotMoveARelease(t *testing.T) {
 	all := f.edges
 	f.edges = all[:1]
 	f.awaitRelease(nil, "the next step waits, because edge az2-edge has other documents")
-	_, err := all[1].tryCommand("r", rollout.CommandPromote)
-	expectProblem(t, err, api.ProblemReleaseState, "edge az1-edge has other documents")
+	_, err := a.tryCommand("r", rollout.CommandPromote)
+	expectProblem(t, err, api.ProblemReleaseState, "edge az2-edge has other documents")
 	must(t, sides(all, 10, "v2", "v1"))
 }
 

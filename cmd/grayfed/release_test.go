@@ -54,7 +54,7 @@ func testRisks(t *testing.T, o *operator) {
 ---
 { apiVersion: grayfed/v1, kind: Release, metadata: { name: risky }, spec: { services: { risky: { version: `+version+` } }, steps: [{ percent: 5 }] } }`)
 	}
-	o.run(`curl -fsS -X PUT -H 'content-type: application/json' -d '{"zone":"az1","version":"v1","address":"127.0.0.1:9"}' `+o.dev.admin[0]+"/v1/services/risky/instances/a", exitOK)
+	o.run(`curl -fsS -X PUT -H 'content-type: application/json' -d '{"zone":"az1","version":"v1","address":"127.0.0.1:9","ttl":"0s"}' `+o.dev.admin[0]+"/v1/services/risky/instances/a", exitOK)
 	o.run("until grayfed get instances risky; do sleep 0.05; done", exitOK)
 	documents("v2")
 	o.run("grayfed diff -f a.yaml", exitOK, "RISK no-instances: a.yaml:3")

@@ -86,6 +86,7 @@ func TestChecks(t *testing.T) {
 	defer func() { _ = banner.Close() }()
 	go func() {
 		if conn, err := banner.Accept(); err == nil {
+			_, _ = conn.Read(make([]byte, 1)) // an answer before the request would be another error
 			_, _ = io.WriteString(conn, "private\r\n")
 			_, _ = io.Copy(io.Discard, conn)
 			_ = conn.Close()

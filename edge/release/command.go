@@ -105,7 +105,7 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 // keepsBaseline returns why an abort must not bring back the baselines that a complete release has
 // replaced, or "". That would be an outage, or the abort may be meant for another version.
 func (m *Manager) keepsBaseline(v *view, spec *rollout.Spec) string {
-	if edge, known := m.dissenter(v, spec.Name); known && v.overrides(spec.Name) != nil && !v.states[spec.Name].Phase().InProgress() {
+	if edge := m.agreement(v, spec.Name).dissenter; edge != "" && v.overrides(spec.Name) != nil && !v.states[spec.Name].Phase().InProgress() {
 		return "edge " + edge + " has another document for the release"
 	}
 	if _, settles := v.states[spec.Name].Settle(v.baselines, rollout.Cause{}); settles && m.isTentative(v) && !v.states[spec.Name].Phase().InProgress() {
@@ -138,8 +138,8 @@ func (m *Manager) next(v *view, spec *rollout.Spec, s rollout.State, command rol
 		if reason := s.Blocked(spec, m.missing(v, spec)); reason != "" {
 			return s, stateProblem("release " + spec.Name + " cannot be promoted now: " + reason)
 		}
-		if edge, known := m.dissenter(v, spec.Name); known {
-			return s, stateProblem("release " + spec.Name + " cannot be promoted now: " + describeDissent(edge, known))
+		if a := m.agreement(v, spec.Name); a.dissenter != "" {
+			return s, stateProblem("release " + spec.Name + " cannot be promoted now: " + a.dissent())
 		}
 		if full {
 			return s.Advance(100, v.baselines, by), nil

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,11 +29,12 @@ type rig struct {
 	spec    *rollout.Spec
 	metrics *prometheus.Registry
 	sent    [][]byte
+	edges   []federation.Edge
 }
 
-func (*rig) Edges() []federation.Edge { return nil }
-func (*rig) ReachesEtcd() bool        { return false }
-func (*rig) Serves() bool             { return true }
+func (r *rig) Edges() []federation.Edge { return r.edges }
+func (*rig) ReachesEtcd() bool          { return false }
+func (*rig) Serves() bool               { return true }
 
 func newRig(t testing.TB, id string) *rig {
 	t.Helper()
@@ -141,6 +143,37 @@ func TestReplacedDocumentsDecideNothing(t *testing.T) {
 	_ = r.Activate(new(*before.documents), func() error { return nil })
 	if r.allAgree(before, "r") || !r.ownStatus(before).Tentative {
 		t.Error("replaced documents count as final")
+	}
+}
+
+func TestEdgeThatHasLeftConfirmsNoTrial(t *testing.T) {
+	a, b := newRig(t, "a"), newRig(t, "b")
+	running := a.running()
+	a.merge(running)
+	b.merge(running)
+	a.opts.Tentative = func() bool { return true }
+	a.edges = []federation.Edge{{ID: "a"}, {ID: "b"}}
+	b.sendStatus()
+	b.deliver(a)
+	if !a.allAgree(a.view.Load(), "r") {
+		t.Fatal("a trial that does not change the release holds it")
+	}
+	if a.edges = a.edges[:1]; a.allAgree(a.view.Load(), "r") {
+		t.Error("the last status of b makes the documents of a final")
+	}
+}
+
+// An abort would then leave the new baseline in place.
+func TestStatusFromBeforeTheCompletionIsNoDissent(t *testing.T) {
+	a, b := newRig(t, "a"), newRig(t, "b")
+	running := a.running()
+	a.edges = []federation.Edge{{ID: "a"}, {ID: "b"}}
+	b.merge(running)
+	b.sendStatus()
+	b.deliver(a)
+	a.merge(running.Advance(100, a.view.Load().baselines, a.cause("")))
+	if reason := a.keepsBaseline(a.view.Load(), a.spec); a.phase() != rollout.Complete || strings.Contains(reason, "edge b") {
+		t.Errorf("the release is %s, and an abort keeps its baseline because %s", a.phase(), reason)
 	}
 }
 

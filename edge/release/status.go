@@ -38,10 +38,11 @@ func (m *Manager) Status(spec *rollout.Spec) api.ReleaseStatus {
 	if hold.Reason == "" && !slices.ContainsFunc(slices.Collect(maps.Values(statuses)), func(s status) bool { return s.ReachesEtcd }) {
 		hold.Reason = "the next step waits for etcd, which no edge reaches; abort works without it"
 	}
-	if edge, known := m.dissenter(v, spec.Name); hold.Reason == "" && edge != "" && facts.Now.Sub(state.Run.StepBegan) >= tick {
-		hold.Reason = "the next step waits, because " + describeDissent(edge, known)
+	agreement := m.agreement(v, spec.Name)
+	if hold.Reason == "" && agreement.dissent() != "" && facts.Now.Sub(state.Run.StepBegan) >= tick {
+		hold.Reason = "the next step waits, because " + agreement.dissent()
 	}
-	if hold.Reason == "" && m.allTentative(v) {
+	if hold.Reason == "" && agreement.tentative {
 		hold.Reason = "the next step waits until the change of documents that all edges are trying has ended"
 	}
 	for _, result := range facts.Checks {
