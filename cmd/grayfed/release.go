@@ -80,9 +80,9 @@ further, so look at the status before you repeat it. A paused release runs again
 			Use: "abort NAME", Short: "Take a release back from all users",
 			Long: `Takes a release back from all users and from requests with its tag, in every phase, and also when
 etcd is down. It is safe to repeat. If the release is complete, the old baseline comes back, unless
-the Service document already names the new one, the old one has no healthy instance, or edges have
-different documents for it. --force overrules the last two. If users still get the release for
-such a reason, it says so and exits with 5.
+the Service document already names the new one, the old one has no healthy instance, or the documents
+differ between edges or are on trial. --force overrules all but the first. If users still get the
+release for such a reason, it says so and exits with 5.
 
 Without --edge, it goes to all edges in GRAYFED_EDGE at once, and one is enough. It then waits up to
 2 s for the other edges and for etcd. If a living edge has not confirmed it by then, it exits with 7.

@@ -95,7 +95,7 @@ type ReleaseCommand struct {
 	// Full makes promote skip all remaining steps.
 	Full bool `json:"full,omitempty"`
 	// Force makes abort take back a complete release even if the old baseline has no healthy instance, or
-	// edges have different documents for it.
+	// the documents differ between edges or are on trial.
 	Force bool `json:"force,omitempty"`
 	// IfGeneration, if set, is the generation that the release must still have. An abort ignores it.
 	IfGeneration *uint64 `json:"if_generation,omitempty"`

@@ -105,11 +105,13 @@ func (m *Manager) Command(ctx context.Context, spec *rollout.Spec, command rollo
 // keepsBaseline returns why an abort must not bring back the baselines that a complete release has
 // replaced, or "". That would be an outage, or the abort may be meant for another version.
 func (m *Manager) keepsBaseline(v *view, spec *rollout.Spec) string {
-	if edge := m.agreement(v, spec.Name).dissenter; edge != "" && v.overrides(spec.Name) != nil && !v.states[spec.Name].Phase().InProgress() {
-		return "edge " + edge + " has another document for the release"
-	}
-	if _, settles := v.states[spec.Name].Settle(v.baselines, rollout.Cause{}); settles && m.isTentative(v) && !v.states[spec.Name].Phase().InProgress() {
-		return "a change of its Service documents may still be reverted"
+	if state := v.states[spec.Name]; !state.Phase().InProgress() {
+		if edge := m.agreement(v, spec.Name).dissenter; edge != "" && v.overrides(spec.Name) != nil {
+			return "edge " + edge + " has another document for the release"
+		}
+		if _, settles := state.Settle(v.baselines, rollout.Cause{}); settles && m.isTentative(v) {
+			return "a change of its Service documents may still be reverted"
+		}
 	}
 	// Other edges may have completed a release that is still in progress here.
 	states := maps.Clone(v.states)
