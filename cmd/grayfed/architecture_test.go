@@ -97,6 +97,7 @@ var mayImport = map[string][]string{
 	// Real agents for the tests of others.
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"failover/consul/consultest": {"github.com/hashicorp/consul/api"},
+	"edge/filter/auth/authtest":  {"github.com/zitadel/oidc/v3", "github.com/go-jose/go-jose/v4", "golang.org/x/oauth2"},
 	// Edges as processes, for the tests of deploy.
 	"deploy/sitetest": {"edge/api", "edge/api/registrar", "federation"},
 }
