@@ -25,6 +25,7 @@ import (
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/release"
+	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/edge/reload"
 	"github.com/grayfed/grayfed/edge/workspace"
 	"github.com/grayfed/grayfed/failover"
@@ -76,6 +77,7 @@ type Edge struct {
 	bundles       *bundle.Store
 	workspaces    *workspace.Manager // nil if the documents are files
 	lanes         *lane.Assigner
+	tagKeys       *releasetag.Keys
 	releaseStates *releasestate.Store
 	releases      *release.Manager
 	admin         *admin.Server
@@ -107,6 +109,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 	for _, step := range []func(context.Context) error{
 		e.openDataDir,
 		e.loadUpstreamTLS,
+		e.loadTagKeys,
 		e.newMonitor,
 		e.newForwarder,
 		e.newGateway,
@@ -192,6 +195,7 @@ func (e *Edge) Run(ctx context.Context) error {
 		g.start(&running, "workspaces", e.workspaces.Run)
 	}
 	g.start(&running, "releases", e.releases.Run)
+	g.start(&running, "keys for release tags", e.tagKeys.Run)
 	g.start(&running, "resolver", e.upstreams.Run)
 	g.start(&running, "admin API", e.admin.Run)
 	g.start(&running, "readiness", e.reportReady)

@@ -7,8 +7,15 @@ import (
 	"slices"
 
 	"github.com/grayfed/grayfed/edge/release"
+	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/federation"
 )
+
+func (e *Edge) loadTagKeys(context.Context) (err error) {
+	b := e.bootstrap
+	e.tagKeys, err = releasetag.NewKeys(releasetag.Options{File: b.TagKeyFile(), Federation: federationName(b.Etcd.Prefix), DecisionTTL: b.ReleaseTags.DecisionTTL, Log: e.log})
+	return err
+}
 
 func (e *Edge) newReleases(context.Context) error {
 	e.releases = release.New(release.Options{

@@ -67,6 +67,7 @@ func (e *Edge) reload() {
 		}
 		e.admin.Reload()
 		e.reloadGossipKeys()
+		e.tagKeys.Reload()
 	})
 }
 

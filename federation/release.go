@@ -3,6 +3,7 @@ package federation
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 )
@@ -64,6 +65,23 @@ type Release struct {
 	Fallback Fallback            `json:"fallback"`
 	// Paused sends tagged requests to the baseline, with the reason release-paused.
 	Paused bool `json:"paused,omitempty"`
+	// Access says who may use the tag. If it is nil, everybody may.
+	Access *Access `json:"access,omitzero"`
+	// Owner is the release's workspace, if it has one. Signed tags are bound to it.
+	Owner string `json:"-"`
+}
+
+// Access says who may use a release's tag. Any one of Claims, Networks and Signed admits a request.
+type Access struct {
+	// Claims admits an identity that has one of the listed values in each of these claims.
+	Claims map[string][]string `json:"claims,omitempty"`
+	// ClaimsFrom lists the workspaces, in addition to the owner, whose routes may vouch for claims.
+	ClaimsFrom []string       `json:"claims_from,omitempty"`
+	Networks   []netip.Prefix `json:"networks,omitempty"`
+	// Signed admits a tag that was signed for a tester.
+	Signed bool `json:"signed,omitempty"`
+	// PlainTag keeps the edge's signature out of x-release-tag, so only baggage carries it.
+	PlainTag bool `json:"plain_tag,omitempty"`
 }
 
 // Closure is why tags do not reach a release.

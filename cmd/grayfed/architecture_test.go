@@ -42,6 +42,7 @@ var mayImport = map[string][]string{
 	"edge/gateway":             {"federation", "federation/guard", "edge/exchange", "edge/route", "edge/filter", "edge/filter/forwarded", "edge/forward", "edge/forward/policy", "edge/grpcwire", "edge/lane", "edge/observe"},
 	"edge/lane":                {"federation", "federation/rollout", "edge/codec", "edge/exchange", "edge/filter", "edge/forward/policy", "edge/route"},
 	"edge/release":             {"edge/api", "edge/config", "edge/lane", "edge/route", "federation", "federation/rollout", "federation/wait", "registry/releasestate"},
+	"edge/releasetag":          {"federation", "federation/wait"},
 	"registry/releasestate":    {"federation/rollout", "federation/wait", "registry/etcd", "go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/api/v3"},
 	"edge/gateway/gatewaytest": {"federation", "edge/*", "edge/forward/policy", "chaos/lab/freeport"},
 	"edge/forward":             {"federation", "edge/exchange", "edge/route", "edge/forward/*", "edge/grpcwire", "edge/balance", "edge/health", "edge/breaker", "edge/admission"},

@@ -42,6 +42,7 @@ type Bootstrap struct {
 	DocumentsInEtcd bool
 	History         History
 	Secrets         Secrets
+	ReleaseTags     ReleaseTags
 	TrustedProxies  []netip.Prefix
 	// Forwarded is off by default, as in Envoy and HAProxy: few upstreams read the
 	// header, and it is longer than all the others.
@@ -140,6 +141,7 @@ func (b *Bootstrap) decode(o *object) {
 	}
 	o.section("history", "How many earlier generations of each workspace stay in etcd for rollbacks; the one before the current always stays.", b.History.decode)
 	o.section("secrets", "Where the secrets that documents name come from.", b.Secrets.decode)
+	o.section("release_tags", "How the edge signs release tags.", b.ReleaseTags.decode)
 	o.section("listen", "The main listener for clients, whose address is announced to other edges.", b.Listen.decode)
 	mappings(o, "listeners", &b.Listeners, maxList, (*Listener).decodeNamed).doc("More listeners for clients, with the timeouts and limits of listen.")
 	o.section("admin", "The HTTP API, health checks and metrics; an address other than loopback needs tls and tokens_file.", b.Admin.decode)
@@ -213,6 +215,24 @@ func (s *Secrets) decode(o *object) {
 	o.file("key_file", &s.KeyFile).
 		doc("File with a key of 32 bytes in base64 for the secrets in etcd, the same on all edges; with several lines, the first encrypts and all decrypt.")
 	o.file("folder", &s.Folder).doc("Folder with a file for each secret that is not in etcd: WORKSPACE/NAME, or NAME if the documents are files.")
+}
+
+// ReleaseTags configures the signatures of release tags.
+type ReleaseTags struct {
+	KeyFile     string // see [Bootstrap.TagKeyFile]
+	DecisionTTL time.Duration
+}
+
+func (t *ReleaseTags) decode(o *object) {
+	o.file("key_file", &t.KeyFile).otherwise("keys derived from secrets.key_file, or else from gossip.key_file").
+		doc("File with a key of at least 16 bytes in base64, the same on all edges; with several lines, the first signs and all verify; reloaded when it changes.")
+	o.duration("decision_ttl", &t.DecisionTTL, time.Minute, day).or(5 * time.Minute).
+		doc("How long after an edge has admitted a request to a release with access the calls between services stay in that release.")
+}
+
+// TagKeyFile returns the file from which the keys for release tags are derived, or "".
+func (b *Bootstrap) TagKeyFile() string {
+	return cmp.Or(b.ReleaseTags.KeyFile, b.Secrets.KeyFile, b.Gossip.KeyFile)
 }
 
 // Log configures the process log and the access log.

@@ -15,7 +15,7 @@ type release struct {
 
 func (b *setBuilder) readRelease(doc *draft) {
 	o := doc.spec
-	r := &federation.Release{Name: doc.Name, Fallback: federation.Strict, Services: make(map[string]federation.Selector)}
+	r := &federation.Release{Name: doc.Name, Owner: doc.workspace, Fallback: federation.Strict, Services: make(map[string]federation.Selector)}
 	doc.release = &release{&rollout.Spec{Release: r, Workspace: doc.workspace}, make(map[string]place)}
 	doc.nameKey.expect(r.Name != "baseline" && r.Name != "none", "a name other than baseline and none, which metrics and logs use")
 	o.optional("services", "The services that the release changes, by name.", func(o *object) {
