@@ -18,6 +18,7 @@ import (
 	"github.com/grayfed/grayfed/edge/certs"
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/gateway"
 	"github.com/grayfed/grayfed/edge/health"
@@ -70,6 +71,7 @@ type Edge struct {
 	gossip        *gossip.Gossip
 	monitor       *health.Monitor
 	gateway       *gateway.Gateway
+	filters       *filter.Host
 	forwarder     *forward.Forwarder
 	upstreams     *dns.Resolver
 	config        *reload.Reloader
@@ -189,6 +191,7 @@ func (e *Edge) Run(ctx context.Context) error {
 	})
 	g.start(&running, "catalog", e.followCatalog)
 	g.start(&running, "consistency check", e.consistency.Run)
+	g.start(&running, "filters", e.filters.Run)
 	g.start(&running, "documents", e.config.Run)
 	g.start(&running, "last good documents", e.config.RetrySaving)
 	if e.workspaces != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/gateway"
@@ -35,9 +36,14 @@ func (e *Edge) newGateway(context.Context) error {
 			return fmt.Errorf("open access log: %w", err)
 		}
 	}
+	e.filters = filter.NewHost(filter.HostOptions{
+		Log: e.log, Registerer: reg, DataDir: p.DataDir, OnPanic: e.onPanic("filter"),
+		DenyAddress: func(address string) string { return e.catalog.DenyAddress(p.Zone, address) },
+	})
 	e.gateway, err = gateway.New(gateway.Options{
 		Forwarder:      e.forwarder,
 		Lanes:          e.lanes,
+		Host:           e.filters,
 		Edge:           p.ID,
 		Zone:           p.Zone,
 		Federation:     federationName(p.Etcd.Prefix),
@@ -96,7 +102,7 @@ func gatewayConfig(docs *config.Documents, buffer *routeBuffer) gateway.Config {
 	}
 	for i, r := range docs.Routes {
 		if i >= len(known) || known[i] != r {
-			c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r)}
+			c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r), Workspace: r.Workspace}
 		}
 	}
 	if docs.Files == nil {

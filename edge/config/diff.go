@@ -72,6 +72,8 @@ func (doc *decoded) content() string {
 		return encode(spec)
 	case doc.certificate != nil:
 		return encode(doc.certificate)
+	case doc.authenticator != nil:
+		return encode([]any{doc.authenticator.key, doc.authenticator.Method, doc.authenticator.ClaimsToHeaders})
 	}
 	r := *doc.route
 	m := r.canonicalMatchers()

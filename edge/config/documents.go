@@ -23,15 +23,18 @@ type Kind string
 
 // The kinds of documents.
 const (
-	KindRoute       Kind = "Route"
-	KindService     Kind = "Service"
-	KindRelease     Kind = "Release"
-	KindCertificate Kind = "Certificate"
+	KindRoute         Kind = "Route"
+	KindService       Kind = "Service"
+	KindRelease       Kind = "Release"
+	KindCertificate   Kind = "Certificate"
+	KindAuthenticator Kind = "Authenticator"
 )
 
-// allKinds returns the kinds in the order in which they are read: services come first, so that
-// the others can refer to them.
-func allKinds() []Kind { return []Kind{KindService, KindRelease, KindRoute, KindCertificate} }
+// allKinds returns the kinds in the order in which they are read: services and authenticators
+// come first, so that the others can refer to them.
+func allKinds() []Kind {
+	return []Kind{KindService, KindAuthenticator, KindRelease, KindRoute, KindCertificate}
+}
 
 // Documents is a valid set of documents. It is immutable.
 type Documents struct {
@@ -101,28 +104,30 @@ type setBuilder struct {
 
 // links is what documents are checked against when they are added to a set.
 type links struct {
-	digest    federation.Fingerprint
-	services  map[string]*service
-	protocols map[string]*Route                   // a route to each URL upstream, by host:port
-	matchers  map[federation.Fingerprint]*decoded // routes, by what they match
-	shadowed  map[federation.Fingerprint]bool     // the keys of matchers that several routes have
-	covering  map[string][]*federation.Release    // releases, by service
-	hosts     map[string][]certifiedHost          // by what follows the first label
+	digest         federation.Fingerprint
+	services       map[string]*service
+	authenticators map[string]*decoded
+	protocols      map[string]*Route                   // a route to each URL upstream, by host:port
+	matchers       map[federation.Fingerprint]*decoded // routes, by what they match
+	shadowed       map[federation.Fingerprint]bool     // the keys of matchers that several routes have
+	covering       map[string][]*federation.Release    // releases, by service
+	hosts          map[string][]certifiedHost          // by what follows the first label
 }
 
 func newSetBuilder(m mode, size int) *setBuilder {
 	return &setBuilder{
 		mode: m, pending: map[Kind][]*draft{},
 		links: links{
-			services: map[string]*service{}, protocols: map[string]*Route{}, matchers: make(map[federation.Fingerprint]*decoded, size),
+			services: map[string]*service{}, authenticators: map[string]*decoded{},
+			protocols: map[string]*Route{}, matchers: make(map[federation.Fingerprint]*decoded, size),
 			shadowed: map[federation.Fingerprint]bool{}, covering: map[string][]*federation.Release{}, hosts: map[string][]certifiedHost{},
 		},
 		set: Documents{Policies: map[string]ServicePolicy{}, Digests: map[string]federation.Fingerprint{}, byRef: make(map[Ref]*decoded, size)},
 	}
 }
 
-// decoded is what one document means. It depends only on the document's text and on the
-// services in lookups, so that [Merge] can reuse it. It is immutable once the spec is read.
+// decoded is what one document means. It depends only on the document's text, the services in
+// lookups and a route's authenticators, so that [Merge] can reuse it. It is immutable once the spec is read.
 type decoded struct {
 	Ref
 	workspace  string
@@ -135,10 +140,11 @@ type decoded struct {
 	secrets    []secretUse
 
 	// One of these is set.
-	route       *Route
-	service     *service
-	release     *release
-	certificate *Certificate
+	route         *Route
+	service       *service
+	release       *release
+	certificate   *Certificate
+	authenticator *authenticator
 }
 
 // lookup is a service that a document has looked for. found is nil if there was none.
@@ -285,16 +291,17 @@ func isBootstrap(n *yaml.Node) bool {
 }
 
 var nameMeanings = map[Kind]string{
-	KindRoute:       "Names the route; unique in a set of documents.",
-	KindService:     "Names the service, as its instances register.",
-	KindRelease:     "Names the release: the value of x-release-tag that selects it.",
-	KindCertificate: "Names the certificate; unique in a set of documents.",
+	KindRoute:         "Names the route; unique in a set of documents.",
+	KindService:       "Names the service, as its instances register.",
+	KindRelease:       "Names the release: the value of x-release-tag that selects it.",
+	KindAuthenticator: "Names the authenticator, for the key auth of routes.",
+	KindCertificate:   "Names the certificate; unique in a set of documents.",
 }
 
 // decodeEnvelope reads everything except the content of spec.
 func (doc *draft) decodeEnvelope(o *object) {
 	o.choice("apiVersion", new(string), APIVersion).required(APIVersion).doc("The version of the document's format.")
-	kinds := []string{string(KindRoute), string(KindService), string(KindRelease), string(KindCertificate)}
+	kinds := []string{string(KindRoute), string(KindService), string(KindRelease), string(KindAuthenticator), string(KindCertificate)}
 	o.choice("kind", (*string)(&doc.Kind), kinds...).required(oneOf(kinds)).doc("The type of the document.")
 	doc.nameKey = o.key // until there is a name
 	o.optional("metadata", "Holds the document's name.", func(o *object) {
@@ -321,6 +328,8 @@ func (b *setBuilder) readSpec(doc *draft) {
 		b.readRoute(doc)
 	case KindCertificate:
 		doc.readCertificate()
+	case KindAuthenticator:
+		doc.readAuthenticator()
 	}
 	doc.spec.rejectUnknown()
 	doc.digest = federation.FingerprintOf(doc.String(), 0, []byte(doc.content()))
@@ -338,6 +347,8 @@ func (b *setBuilder) link(doc *decoded) {
 		b.linkRelease(doc.release)
 	case doc.certificate != nil:
 		b.linkCertificate(doc)
+	case doc.authenticator != nil:
+		b.authenticators[doc.Name] = doc
 	case b.set.byRef[doc.Ref] == doc: // a service, and not a duplicate
 		b.services[doc.Name], b.set.Policies[doc.Name] = doc.service, doc.service.policy
 		b.set.Services = append(b.set.Services, doc.service.Service)

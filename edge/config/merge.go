@@ -77,6 +77,9 @@ func (b *setBuilder) add(d *Document, previous *Documents) source {
 
 // isCurrent reports whether decoding d would give doc again.
 func (b *setBuilder) isCurrent(doc *decoded, d *Document) bool {
+	if doc.route != nil && slices.ContainsFunc(doc.route.authenticators, func(a *decoded) bool { return b.authenticators[a.Name] != a }) {
+		return false
+	}
 	return doc.text == d.Text && doc.workspace == d.Workspace && !slices.ContainsFunc(doc.lookups, func(l lookup) bool {
 		now := b.services[l.name]
 		return now != l.found && (now == nil || l.found == nil || now.contract != l.found.contract)

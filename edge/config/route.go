@@ -24,6 +24,7 @@ type Route struct {
 	route.Route
 	Upstream UpstreamRef
 	Filters  []Filter // see routeFilters
+	Public   bool     `json:",omitzero"` // auth: public
 	Timeouts Timeouts // including those inherited from the service
 	Retries  Retries
 	Hash     []policy.HashKey // overrides [ServicePolicy.Hash] unless it is nil
@@ -37,6 +38,8 @@ type Route struct {
 	compiled *route.Compiled
 	matchers federation.Fingerprint // of canonicalMatchers
 	upstream place
+	// authenticators are the documents that the key auth names, in its order.
+	authenticators []*decoded
 	// These are derived once, because each activation reads them for all routes.
 	forwarding    policy.Forwarding
 	filterConfigs []filter.Config // of FilterChain
@@ -68,7 +71,7 @@ func (b *setBuilder) readRoute(doc *draft) {
 	r.compiled, r.matchers = compiled, federation.FingerprintOf("", 0, []byte(encode(r.canonicalMatchers())))
 
 	for _, readFilter := range routeFilters {
-		readFilter(r, o)
+		readFilter(b, doc)
 	}
 	r.decodeTimeouts(o, service)
 	o.section("retries", "When a failed request is retried; a request that was never sent is always tried on another endpoint.", r.Retries.decode)
@@ -77,7 +80,7 @@ func (b *setBuilder) readRoute(doc *draft) {
 		hash.reject(fmt.Sprintf("hash on service %s, whose balance is %s", federation.Quote(r.Service), balance), "a Service document with balance consistent-hash")
 	}
 	doc.decodeRewrite(valid)
-	o.planned("auth", "transcode", "mirror", "compression", "cache", "cohort", "fault")
+	o.planned("transcode", "mirror", "compression", "cache", "cohort", "fault")
 
 	if len(b.problems) == 0 {
 		r.forwarding, r.filterConfigs = r.newForwarding(), configsOf(r.FilterChain())

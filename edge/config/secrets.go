@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/filter/auth"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -55,9 +56,10 @@ type secretUser struct {
 
 // resolved is what a document gets from its secrets.
 type resolved struct {
-	values  map[string]string // by name
-	headers rewrite.Headers   // of a route's requests
-	keyPair *tls.Certificate  // of a certificate
+	values        map[string]string // by name
+	filters       []filter.Config   // of a route
+	authenticator *auth.Authenticator
+	keyPair       *tls.Certificate // of a certificate
 }
 
 // WithSecrets returns the set with the values of the secrets that it names. If a secret cannot
@@ -115,16 +117,39 @@ func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Pr
 				err = errors.New("one line of printable ASCII without spaces")
 			}
 		}
+	} else if doc.authenticator != nil {
+		r.authenticator, err = doc.authenticator.withSecrets(r.values)
 	} else {
-		r.headers = withSecrets(doc.route.Rewrite.Request, func(name string) string { return strings.TrimRight(r.values[name], "\r\n") })
-		if (rewrite.Rule{Request: r.headers}).Validate() != nil { // its error would quote the value
-			err = fmt.Errorf("a header's value: 1 to %d bytes of printable ASCII, no space at either end", rewrite.MaxValueLength)
-		}
+		r.filters, err = doc.route.filtersWithSecrets(r.values)
 	}
-	if err != nil {
+	if wrong, ok := errors.AsType[federation.FieldErrors](err); ok {
+		at := doc.secrets[max(0, slices.IndexFunc(doc.secrets, func(use secretUse) bool { return strings.HasSuffix(use.at.field, "."+wrong[0].Field) }))].at
+		return nil, new(at.problem(wrong[0].Found, wrong[0].Allowed))
+	} else if err != nil {
 		return nil, new(doc.secrets[0].at.problem("the value of secret "+oneOf(slices.Sorted(maps.Keys(r.values))), err.Error()))
 	}
 	return r, nil
+}
+
+// filtersWithSecrets returns the settings of the route's filters with the values of their secrets.
+func (r *Route) filtersWithSecrets(values map[string]string) ([]filter.Config, error) {
+	configs := slices.Clone(r.filterConfigs)
+	for i, config := range configs {
+		switch config := config.(type) {
+		case auth.Options: // its authenticators have secrets of their own
+		case rewrite.Rule:
+			config.Request = withSecrets(config.Request, func(name string) string { return strings.TrimRight(values[name], "\r\n") })
+			if configs[i] = config; (rewrite.Rule{Request: config.Request}).Validate() != nil { // its error would quote the value
+				return nil, fmt.Errorf("a header's value: 1 to %d bytes of printable ASCII, no space at either end", rewrite.MaxValueLength)
+			}
+		default:
+			configs[i] = loadSecrets(config, values)
+			if err := r.checkFilter(configs[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return configs, nil
 }
 
 var secretReference = regexp.MustCompile(`\$\$|\$\{secret:[^}]*\}`)
@@ -180,17 +205,20 @@ func (d *Documents) KeyPair(c *Certificate) *tls.Certificate {
 }
 
 // Filters returns the settings of [Route.FilterChain], with the values of secrets if the set is
-// from WithSecrets. The caller must not modify them: a route without secrets has the same slice in
-// every set.
+// from WithSecrets. The caller must not modify them: a route without authenticators has the same
+// slice in every set, as long as its secrets stay the same.
 func (d *Documents) Filters(r *Route) []filter.Config {
 	configs := r.filterConfigs
+	if configs == nil {
+		return nil
+	}
+	if secrets := d.resolvedOf(Ref{KindRoute, r.ID}); secrets != nil {
+		configs = secrets.filters
+	}
 	for i, config := range configs {
-		if rule, ok := config.(rewrite.Rule); ok {
-			if secrets := d.resolvedOf(Ref{KindRoute, r.ID}); secrets != nil {
-				rule.Request = secrets.headers
-				configs = slices.Clone(configs)
-				configs[i] = rule
-			}
+		if options, ok := config.(auth.Options); ok {
+			options.Authenticators, configs = d.authenticatorsOf(r), slices.Clone(configs)
+			configs[i] = options
 		}
 	}
 	return configs

@@ -9,6 +9,7 @@ type Chain struct {
 	response  []ResponseFilter
 	done      []DoneFilter
 	preflight bool
+	shared    []any // see Sharer
 }
 
 // NewChain returns the chain of these filters, or nil if there are none.
@@ -16,13 +17,17 @@ func NewChain(filters ...Filter) *Chain {
 	if len(filters) == 0 {
 		return nil
 	}
-	return &Chain{
+	c := &Chain{
 		filters:   filters,
 		decided:   OfType[DecisionFilter](filters),
 		response:  OfType[ResponseFilter](filters),
 		done:      OfType[DoneFilter](filters),
 		preflight: len(OfType[PreflightFilter](filters)) > 0,
 	}
+	for _, s := range OfType[Sharer](filters) {
+		c.shared = append(c.shared, s.Shared()...)
+	}
+	return c
 }
 
 // Compile returns a route's chain. previous is its chain in the last configuration, or nil.
@@ -48,6 +53,16 @@ func OfType[T any](filters []Filter) (found []T) {
 		}
 	}
 	return found
+}
+
+// IdentityHeaders returns those of the chain's [IdentityFilter].
+func (c *Chain) IdentityHeaders() []string {
+	for i := 0; c != nil && i < len(c.filters); i++ {
+		if f, ok := c.filters[i].(IdentityFilter); ok {
+			return f.IdentityHeaders()
+		}
+	}
+	return nil
 }
 
 // AnswersPreflights reports whether the chain has a [PreflightFilter].

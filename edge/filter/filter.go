@@ -14,7 +14,9 @@ type Config interface {
 // Route is what a filter is compiled for.
 type Route struct {
 	ID, Service string
+	Workspace   string
 	Edge, Zone  string
+	Host        *Host
 }
 
 // Filter is a compiled policy. Many requests use it at once. It may also implement the
@@ -53,6 +55,13 @@ type PreflightFilter interface {
 	AnswersPreflights()
 }
 
+// IdentityFilter is a filter that tells the upstream who the client is.
+type IdentityFilter interface {
+	// IdentityHeaders returns the headers that it may set. The gateway removes them from clients'
+	// requests before any filter runs, on all routes of the workspace to the same service.
+	IdentityHeaders() []string
+}
+
 // LocalReply is a response from the edge itself. It is never modified, so a filter can
 // return the same value for all requests. Header fields go into [Request.ReplyHeader].
 type LocalReply struct {
@@ -62,6 +71,8 @@ type LocalReply struct {
 	// Detail explains it to people. If it is set, the body is a problem document (RFC 9457).
 	// Otherwise there is no body. gRPC clients get a status with this message instead.
 	Detail string
+	// Body replaces the problem document if it is not nil. Its Content-Type goes into [Request.ReplyHeader].
+	Body []byte
 }
 
 // The replies for a cancelled request. Only logs and metrics see 499, which is nginx's number.

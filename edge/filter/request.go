@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/identity"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -26,6 +28,11 @@ type Request struct {
 	// quota. Response does not run.
 	DryRun bool
 
+	// Identity has the client's claims. It is nil unless the filter auth has accepted credentials.
+	Identity *identity.Identity
+	// Refusal is the exact reason for a filter's reply. Only the access log and "grayfed explain" show it.
+	Refusal string
+
 	// Tag is the input of the release decision. [Filter.Request] may change it. That does
 	// not change the x-release-tag that the upstream gets.
 	Tag route.RequestTag
@@ -42,8 +49,11 @@ type Request struct {
 	// Text is memory for header values. Append to it and use [exchange.View] on the new part.
 	Text []byte
 
-	slots  []interface{ reset() }
-	waited bool
+	slots      []interface{ reset() }
+	waited     bool
+	client     string // the text that clientAddr was parsed from
+	clientBuf  [45]byte
+	clientAddr netip.Addr
 }
 
 // MaxIdleText is how many bytes of [Request.Text] are kept for the next request.
@@ -53,6 +63,7 @@ const MaxIdleText = 4 << 10
 func (r *Request) Reset() {
 	r.ID, r.Client, r.Authority, r.Path, r.waited = "", "", "", "", false
 	r.Tag, r.Release, r.AutoHost, r.Instance = route.RequestTag{}, "", false, nil
+	r.Identity, r.Refusal = nil, ""
 	r.ReplyHeader.Reset()
 	if r.Text = r.Text[:0]; cap(r.Text) > MaxIdleText {
 		r.Text = nil
@@ -60,6 +71,16 @@ func (r *Request) Reset() {
 	for _, s := range r.slots {
 		s.reset()
 	}
+}
+
+// ClientAddr returns Client as an address, without IPv4 mapping and zone. It is the zero value if
+// the address is unknown.
+func (r *Request) ClientAddr() netip.Addr {
+	if r.Client != r.client { // usually the same as in the previous request
+		addr, _ := netip.ParseAddr(r.Client)
+		r.clientAddr, r.client = addr.Unmap().WithZone(""), exchange.View(append(r.clientBuf[:0], r.Client...))
+	}
+	return r.clientAddr
 }
 
 type slot[T any] struct{ value T }

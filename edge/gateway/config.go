@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
@@ -28,7 +29,8 @@ type Config struct {
 type Route struct {
 	route.Route
 	policy.Forwarding
-	Filters []filter.Config
+	Filters   []filter.Config
+	Workspace string
 }
 
 // routing is a compiled configuration. It is immutable.
@@ -49,7 +51,9 @@ type compiledRoute struct {
 	service *lane.Service
 	tags    route.TagMode
 	explain bool
-	forward forward.Route
+	// identityHeaders are removed from requests; see [filter.IdentityFilter].
+	identityHeaders []string
+	forward         forward.Route
 }
 
 // seriesSet holds a route's request metrics. It is short: one entry per subset.
@@ -92,6 +96,10 @@ func (g *Gateway) SetConfig(c Config) error {
 	}
 	// Nothing fails from here on.
 	g.addLanes(next)
+	g.opts.Host.Activate(func(yield func(*filter.Chain) bool) {
+		for i := 0; i < len(next.routes) && yield(next.routes[i].filters); i++ {
+		}
+	})
 	g.routing.Store(next)
 	if kept < len(old.routes) {
 		g.forgetSeries(next)
@@ -131,11 +139,12 @@ func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err
 				continue
 			}
 		}
-		compiled.filters, err = filter.Compile(r.Filters, filter.Route{ID: r.ID, Service: r.Service, Edge: g.opts.Edge, Zone: g.opts.Zone}, compiled.filters)
+		compiled.filters, err = filter.Compile(r.Filters, filter.Route{ID: r.ID, Service: r.Service, Workspace: r.Workspace, Edge: g.opts.Edge, Zone: g.opts.Zone, Host: g.opts.Host}, compiled.filters)
 		if err != nil {
 			return nil, 0, fmt.Errorf("route %q: %w", r.ID, err)
 		}
 	}
+	next.addIdentityHeaders(c.Routes)
 	if next.table == nil {
 		matchers := make([]route.Route, len(c.Routes))
 		for i := range c.Routes {
@@ -144,6 +153,25 @@ func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err
 		next.table, err = route.NewTable(matchers)
 	}
 	return next, kept, err
+}
+
+// addIdentityHeaders finds the headers that each route removes. A service cannot tell by which route
+// a request came, so a public route must not let through what a protected one sets.
+func (r *routing) addIdentityHeaders(routes []Route) {
+	type destination struct{ workspace, service string }
+	headers := make(map[destination][]string)
+	for i := range routes {
+		for _, name := range r.routes[i].filters.IdentityHeaders() {
+			// Lookalike takes only "-" as the separator.
+			to, name := destination{routes[i].Workspace, routes[i].Service}, strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name))
+			if !slices.Contains(headers[to], name) {
+				headers[to] = append(headers[to], name)
+			}
+		}
+	}
+	for i := 0; len(headers) > 0 && i < len(routes); i++ {
+		r.routes[i].identityHeaders = headers[destination{routes[i].Workspace, routes[i].Service}]
+	}
 }
 
 // isSameSlice reports whether two slices are the same memory. A configuration is never modified,

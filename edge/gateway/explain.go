@@ -72,6 +72,9 @@ func (g *Gateway) Explain(q Query) (e Explanation) {
 	if r.reply != nil {
 		e.Status = r.reply.Status
 		e.Reason, e.Detail = r.replyText()
+		if r.Refusal != "" {
+			e.Detail += " (" + r.Refusal + ")"
+		}
 		e.Allow, _ = r.ReplyHeader.GetName("Allow")
 	}
 	if e.Chosen != nil {

@@ -29,6 +29,8 @@ type Options struct {
 	Forwarder *forward.Forwarder
 	// Lanes puts users into the cohorts of releases. Defaults to an assigner without releases.
 	Lanes *lane.Assigner
+	// Host is what filters get of the edge. The caller runs it. Defaults to one that never runs.
+	Host *filter.Host
 	// Edge and Zone are this edge's id and zone, for header values.
 	Edge, Zone string
 	// Federation is this federation's token in CDN-Loop (RFC 8586). Defaults to "grayfed".
@@ -68,6 +70,9 @@ func New(o Options) (*Gateway, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Rand == nil {
 		o.Rand = rand.Uint64
+	}
+	if o.Host == nil {
+		o.Host = filter.NewHost(filter.HostOptions{Log: o.Log})
 	}
 	if o.Lanes == nil {
 		o.Lanes = lane.New()
@@ -117,6 +122,9 @@ func (r *activeRequest) admit() *filter.LocalReply {
 func (r *activeRequest) decide() *filter.LocalReply {
 	if reply := r.acceptTag(); reply != nil {
 		return reply
+	}
+	if r.route.identityHeaders != nil {
+		r.RemoveHeaders(r.route.identityHeaders)
 	}
 	if reply := r.route.filters.Request(&r.Request); reply != nil {
 		return reply

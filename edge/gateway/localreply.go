@@ -91,6 +91,8 @@ func (r *activeRequest) writeReply(reply *filter.LocalReply) {
 			status = grpcwire.DeadlineExceeded
 		}
 		grpcwire.Respond(response, status, detail+" ("+reason+")")
+	case reply.Body != nil:
+		r.setReplyBody(reply.Body)
 	case detail != "":
 		r.writeProblem(reason, detail)
 	}
@@ -114,11 +116,15 @@ func (r *activeRequest) writeProblem(reason, detail string) {
 	b = observe.AppendJSONString(append(b, `,"detail":`...), detail)
 	b = observe.AppendJSONString(append(b, `,"reason":`...), reason)
 	r.Text = append(b, "}\n"...)
-	r.replyBody.Set(r.Text[start:])
-	response.ContentLength = int64(len(r.Text) - start)
-	if r.x.Request.Method != http.MethodHead {
-		response.Body = &r.replyBody
-	}
+	r.setReplyBody(r.Text[start:])
 	// Do not wait for the rest of a body that is malformed or too slow.
 	response.CloseConnection = r.forward.Failure != nil && r.forward.Failure.Fault == exchange.FaultClient
+}
+
+func (r *activeRequest) setReplyBody(body []byte) {
+	r.replyBody.Set(body)
+	r.x.Response.ContentLength = int64(len(body))
+	if r.x.Request.Method != http.MethodHead && len(body) > 0 {
+		r.x.Response.Body = &r.replyBody
+	}
 }

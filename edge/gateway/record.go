@@ -134,7 +134,7 @@ func (r *activeRequest) log(duration time.Duration) {
 	if failure := f.Failure; failure != nil {
 		l.Error, l.Phase, l.Fault = r.withLimit(failure.Err.Error()), failure.Phase.String(), failure.Fault.String()
 	} else {
-		l.Error = r.limitReached()
+		l.Error = cmp.Or(r.Refusal, r.limitReached())
 	}
 	for _, field := range x.Request.Header.All() {
 		if field.ID == exchange.FieldTraceparent {

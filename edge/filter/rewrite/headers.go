@@ -2,12 +2,10 @@ package rewrite
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/grayfed/grayfed/edge/codec"
-	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -18,23 +16,10 @@ type change struct {
 	value    template // empty for a removal
 }
 
-// No rule may change these fields. The codecs own hopFields. Upstreams can believe ownFields
-// only because nothing but the edge sets them.
-var (
-	hopFields = [...]string{
-		"connection", "content-length", "expect", "http2-settings", "keep-alive", "proxy-authenticate",
-		"proxy-authentication-info", "proxy-authorization", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
-	}
-	ownFields = [...]string{
-		"cdn-loop", "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto", "x-gray-decision",
-		"x-gray-explain", "x-gray-hop", "x-gray-probe", "x-ratelimit-remaining", "x-real-ip", "x-release-tag", "x-request-id",
-	}
-)
-
 func compileHeaders(wrong *problems, field string, h *Headers, known []variable) (changes []change) {
 	seen := make(map[string]bool)
 	checkName := func(at, name string) {
-		if allowed := allowedInstead(name); allowed != "" {
+		if allowed := filter.HeaderRule(name); allowed != "" {
 			wrong.add(at, "name "+federation.Quote(name), allowed)
 		} else if seen[strings.ToLower(name)] {
 			wrong.add(at, "name "+federation.Quote(name)+" again", "each name once in set, add and remove together (set replaces)")
@@ -70,22 +55,6 @@ func compileHeaders(wrong *problems, field string, h *Headers, known []variable)
 	withValues(field+".set", h.Set, true)
 	withValues(field+".add", h.Add, false)
 	return changes
-}
-
-// allowedInstead describes the names that a rule may change, or returns "" if name is one.
-func allowedInstead(name string) string {
-	resembles := func(reserved string) bool { return exchange.Lookalike(reserved, name) }
-	switch {
-	case !codec.IsToken(name) || len(name) > MaxNameLength:
-		return fmt.Sprintf("a field's name: 1 to %d letters, digits, or any of !#$%%&'*+-.^_`|~", MaxNameLength)
-	case resembles("host"):
-		return "other fields; rewrite.host changes the host"
-	case slices.ContainsFunc(hopFields[:], resembles):
-		return "no field that frames a message or belongs to one connection"
-	case slices.ContainsFunc(ownFields[:], resembles):
-		return "no field that the edge itself sets"
-	}
-	return ""
 }
 
 // safe reports whether a value has no control character except tabs (RFC 9110, section 5.5).

@@ -15,7 +15,6 @@ const (
 	MaxRegexLength = 512      // bytes of an expression
 	MaxReferences  = 16       // captures or variables in one text
 	MaxHeaders     = 64       // fields in each of Set, Add and Remove
-	MaxNameLength  = 128      // bytes of a field's name
 	MaxValueLength = 1024     // bytes of a field's value, before variables are replaced
 	MaxResult      = 64 << 10 // bytes of a path built from captures, which may be repeated
 )

@@ -82,7 +82,7 @@ func TestValidate(t *testing.T) {
 		"no name":                 {set("", "a"), "request_headers.set.nothing", "a field's name"},
 		"a name with a colon":     {set("a:b", "c"), `request_headers.set."a:b"`, "a field's name"},
 		"a name that splits":      {set("a\r\nb", "c"), `request_headers.set."a\r\nb"`, "a field's name"},
-		"a long name":             {set(strings.Repeat("a", MaxNameLength+1), "c"), "request_headers.set." + federation.Quote(strings.Repeat("a", MaxNameLength+1)), "1 to 128"},
+		"a long name":             {set(strings.Repeat("a", filter.MaxHeaderName+1), "c"), "request_headers.set." + federation.Quote(strings.Repeat("a", filter.MaxHeaderName+1)), "1 to 128"},
 		"no value":                {set("X-A", ""), "request_headers.set.X-A", "1 to 1024 bytes"},
 		"a value that splits":     {set("X-A", "a\r\nX-B: b"), "request_headers.set.X-A", "printable ASCII"},
 		"NUL":                     {set("X-A", "a\x00"), "request_headers.set.X-A", "printable ASCII"},

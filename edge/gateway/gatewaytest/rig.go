@@ -18,6 +18,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/gateway"
@@ -61,6 +62,13 @@ func (o Options) build(t testing.TB) (*gateway.Gateway, *forward.Forwarder) {
 		t.Fatal(err)
 	}
 	o.Gateway.Forwarder, o.Gateway.Edge, o.Gateway.Zone, o.Gateway.Log, o.Gateway.Rand = f, o.Edge, o.Topology.Zone, o.Log, o.Rand
+	if o.Gateway.Host == nil {
+		o.Gateway.Host = filter.NewHost(filter.HostOptions{Log: o.Log})
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = o.Gateway.Host.Run(ctx) })
+	t.Cleanup(func() { stop(); running.Wait() })
 	g, err := gateway.New(o.Gateway)
 	if err != nil {
 		t.Fatal(err)
