@@ -6,61 +6,21 @@
 package identity
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"unsafe"
 )
 
 // Identity is a JSON object of claims. It is immutable, so many requests can share it.
 type Identity struct {
-	text   string
-	claims map[string]claim
-	parts  []*Identity // see Join
+	text  string      // the JSON, followed by the values of its strings that have escapes
+	nodes []node      // all values, in the order of the text
+	parts []*Identity // see Join
 }
 
-type claim struct {
-	text  string
-	items []string // of an array
-}
-
-// Parse reads a JSON object. It keeps text.
-func Parse(text string) (*Identity, error) {
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal([]byte(text), &members); err != nil || members == nil {
-		return nil, errors.New("the claims are not a JSON object")
-	}
-	i := &Identity{text: text, claims: make(map[string]claim)}
-	i.index("", members)
-	return i, nil
-}
-
-func (i *Identity) index(prefix string, members map[string]json.RawMessage) {
-	for name, raw := range members {
-		c := claim{text: textOf(raw)}
-		var items []json.RawMessage
-		var inner map[string]json.RawMessage
-		if json.Unmarshal(raw, &items) == nil {
-			for _, item := range items {
-				c.items = append(c.items, textOf(item))
-			}
-		} else if json.Unmarshal(raw, &inner) == nil {
-			i.index(prefix+name+".", inner)
-		}
-		if _, taken := i.claims[prefix+name]; !taken || prefix == "" {
-			i.claims[prefix+name] = c
-		}
-	}
-}
-
-func textOf(raw []byte) (text string) {
-	if json.Unmarshal(raw, &text) != nil {
-		return string(bytes.TrimSpace(raw))
-	}
-	return text
-}
+func (i *Identity) read(s span) string { return i.text[s.start:s.end] }
 
 // New returns the identity with these claims, which must be encodable as JSON.
 func New(claims map[string]any) (*Identity, error) {
@@ -75,37 +35,56 @@ func New(claims map[string]any) (*Identity, error) {
 // claim decides it. Join exists so that a request can combine identities without allocating.
 func (i *Identity) Join(parts []*Identity) { *i = Identity{parts: parts} }
 
-func (i *Identity) find(path string) claim {
+// Member returns the claim that has exactly this name. It does not look into joined identities.
+func (i *Identity) Member(name string) Value {
+	if i == nil || len(i.nodes) == 0 {
+		return Value{}
+	}
+	return Value{of: i}.member(name)
+}
+
+// Find returns the claim at a path. A claim that is null counts as absent.
+func (i *Identity) Find(path string) Value {
 	if i == nil {
-		return claim{}
+		return Value{}
 	}
 	for _, part := range i.parts {
-		if c := part.find(path); c.text != "" {
-			return c
+		if v := part.Find(path); v.Text() != "" {
+			return v
 		}
 	}
-	return i.claims[path]
+	if len(i.nodes) == 0 {
+		return Value{}
+	}
+	if v := (Value{of: i}).find(path); v.Kind() != Null {
+		return v
+	}
+	return Value{}
 }
 
 // Claim returns the value of a string, or the JSON of any other value. It returns "" if the claim
 // is absent or null.
-func (i *Identity) Claim(path string) string { return i.find(path).text }
+func (i *Identity) Claim(path string) string { return i.Find(path).Text() }
 
 // Has reports whether a claim is value, or is an array with that item.
 func (i *Identity) Has(path, value string) bool {
-	c := i.find(path)
-	return value != "" && (c.items == nil && c.text == value || slices.Contains(c.items, value))
+	for item := range i.Find(path).Items() {
+		if item.Text() == value {
+			return value != ""
+		}
+	}
+	return false
 }
 
 // Values calls yield for each item of an array, or once for any other claim that is present,
 // until yield returns false. The values are those that Claim would return.
 func (i *Identity) Values(path string, yield func(string) bool) {
-	c := i.find(path)
-	if c.text != "" && c.text != "[]" && c.items == nil {
-		yield(c.text)
+	claim := i.Find(path)
+	if claim.Text() == "" {
+		return
 	}
-	for _, item := range c.items {
-		if !yield(item) {
+	for item := range claim.Items() {
+		if !yield(item.Text()) {
 			return
 		}
 	}
@@ -114,19 +93,18 @@ func (i *Identity) Values(path string, yield func(string) bool) {
 // Scopes calls yield for each scope until it returns false. Scopes are in the claim "scope"
 // (RFC 8693), or else in "scp", as an array or separated by spaces.
 func (i *Identity) Scopes(yield func(string) bool) {
-	path := "scope"
-	if i.Claim(path) == "" {
-		path = "scp"
+	claim := i.Find("scope")
+	if claim.Text() == "" {
+		claim = i.Find("scp")
 	}
-	i.Values(path, func(rest string) bool {
-		for rest != "" {
+	for item := range claim.Items() {
+		for rest := item.Text(); rest != ""; {
 			var scope string
 			if scope, rest, _ = strings.Cut(rest, " "); scope != "" && !yield(scope) {
-				return false
+				return
 			}
 		}
-		return true
-	})
+	}
 }
 
 // Map returns a new map of all claims, with the types of encoding/json.
@@ -140,7 +118,9 @@ func (i *Identity) Map() map[string]any {
 			claims[name] = value
 		}
 	}
-	_ = json.Unmarshal([]byte(i.text), &claims) // Parse has checked it
+	if len(i.nodes) > 0 {
+		_ = json.Unmarshal([]byte(i.read(i.nodes[0].text)), &claims) // it only fails for a number beyond float64
+	}
 	return claims
 }
 
@@ -149,5 +129,5 @@ func (i *Identity) Size() int {
 	if i == nil {
 		return 0
 	}
-	return 2*len(i.text) + 100*len(i.claims)
+	return int(unsafe.Sizeof(*i)) + len(i.text) + cap(i.nodes)*int(unsafe.Sizeof(node{}))
 }
