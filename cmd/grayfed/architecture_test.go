@@ -95,6 +95,8 @@ var mayImport = map[string][]string{
 	"federation/members":  {"federation"},
 	// The check of an edge's views against those of its siblings.
 	"federation/consistency": {"federation", "federation/wait"},
+	// Tokens are verified by jwx.
+	"edge/filter/auth/jwt": {"federation", "federation/wait", "edge/exchange", "edge/codec", "edge/identity", "edge/filter", "edge/filter/auth", "github.com/lestrrat-go/jwx/v3"},
 	// The status of a release, for people.
 	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
 	// Real agents for the tests of others.

@@ -8,12 +8,13 @@ import (
 
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/auth"
+	"github.com/grayfed/grayfed/edge/filter/auth/jwt"
 	"github.com/grayfed/grayfed/federation"
 )
 
 // authMethods lists the methods of an Authenticator. To add a method, add one line.
 var authMethods = []authMethod{
-	// methodKey[jwt.Options]("jwt", "Checks JSON Web Tokens."),
+	methodKey[jwt.Options]("jwt", "Checks JSON Web Tokens."),
 
 	// methodKey[oidc.Options]("oidc", ...),
 
