@@ -102,7 +102,7 @@ func gatewayConfig(docs *config.Documents, buffer *routeBuffer) gateway.Config {
 	}
 	for i, r := range docs.Routes {
 		if i >= len(known) || known[i] != r {
-			c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r), Workspace: r.Workspace}
+			c.Routes[i] = gateway.Route{Route: r.Route, Forwarding: r.Forwarding(), Filters: docs.Filters(r), Access: r.Access()}
 		}
 	}
 	if docs.Files == nil {

@@ -35,6 +35,7 @@ accepts them. Otherwise, and with --yes, --accept must name each kind:
   no-instances     a release with steps selects none of a service's instances
   skipped-steps    a Service document names the subset of a release in progress as its baseline
   moved-users      a release in progress identifies users differently, so some change sides
+  unprotected      requests that needed credentials go to a route without auth
 
 In a Git checkout without local changes to the files, the history records the last commit.
 

@@ -222,6 +222,9 @@ func destinationText(d api.Destination) string {
 	if d.Path != "" {
 		text += " as " + d.Path
 	}
+	if d.Auth != "" {
+		text += " (auth: " + d.Auth + ")"
+	}
 	return text
 }
 

@@ -146,7 +146,7 @@ func TestCompletion(t *testing.T) {
 		{[]string{"explain", "--edge", edge.URL, "--release-tag", ""}, "v2-beta v3 :4"},
 		{[]string{"drain", "--edge", "http://127.0.0.1:1", ""}, ":4"},
 		{[]string{"release", "abort", "--edge", edge.URL, ""}, "v2-beta v3 :4"},
-		{[]string{"apply", "--accept", ""}, "older-baseline no-instances skipped-steps moved-users :4"},
+		{[]string{"apply", "--accept", ""}, "older-baseline no-instances skipped-steps moved-users unprotected :4"},
 		{[]string{"edge", "-c", ""}, "yaml yml :8"},
 		{[]string{"apply", "-o", ""}, "table json yaml sarif :4"},
 		{[]string{"dev", "--documents", ""}, "etcd folder :4"},

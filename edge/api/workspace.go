@@ -117,6 +117,8 @@ const (
 	RiskSkippedSteps RiskKind = "skipped-steps"
 	// RiskMovedUsers: a release in progress identifies users differently, so some change sides.
 	RiskMovedUsers RiskKind = "moved-users"
+	// RiskUnprotected: requests that needed credentials go to a route without the key auth.
+	RiskUnprotected RiskKind = "unprotected"
 )
 
 // The types of a [Difference].
@@ -160,6 +162,7 @@ type Destination struct {
 	Service string `json:"service,omitempty"`
 	Subset  string `json:"subset,omitempty"`
 	Path    string `json:"upstream_path,omitempty"` // if it is rewritten
+	Auth    string `json:"auth,omitempty"`          // as in [Route]
 }
 
 // FileProblem is a mistake in a document. File is WORKSPACE/KIND/NAME for a stored document.
@@ -340,7 +343,7 @@ func (c *Client) ReencryptSecrets(ctx context.Context, workspace string) (*Secre
 
 // RiskKinds returns all kinds of risks.
 func RiskKinds() []RiskKind {
-	return []RiskKind{RiskOlderBaseline, RiskNoInstances, RiskSkippedSteps, RiskMovedUsers}
+	return []RiskKind{RiskOlderBaseline, RiskNoInstances, RiskSkippedSteps, RiskMovedUsers, RiskUnprotected}
 }
 
 // Blocks reports whether an action is refused unless it accepts the risk.

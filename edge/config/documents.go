@@ -59,12 +59,13 @@ type Documents struct {
 	// See [Documents.WithSecrets].
 	StaleSecrets Problems
 
-	byRef       map[Ref]*decoded
-	compiled    []*route.Compiled // of Routes
-	sources     []source          // the argument of Merge
-	links       *links            // of Merge
-	secretUsers []*decoded
-	resolved    map[secretUser]*resolved
+	byRef        map[Ref]*decoded
+	compiled     []*route.Compiled // of Routes
+	sources      []source          // the argument of Merge
+	links        *links            // of Merge
+	linkWarnings Problems          // those of Warnings that seal does not find again
+	secretUsers  []*decoded
+	resolved     map[secretUser]*resolved
 }
 
 // File is a file's content, and the name under which its problems are reported.
@@ -201,6 +202,10 @@ func (b *setBuilder) seal(previous *route.Table) (_ *Documents, err error) {
 	}
 	if d.Table, err = route.NewCompiledTable(d.compiled, previous); err != nil {
 		return nil, Problems{{Found: "routes that do not fit into one table (" + err.Error() + ")", Allowed: "fewer"}}
+	}
+	d.linkWarnings = b.warnings
+	if len(b.authenticators) > 0 {
+		b.warnings = slices.Concat(b.warnings, d.protectionWarnings())
 	}
 	slices.SortStableFunc(b.warnings, comparePositions)
 	d.Warnings, d.Hash = slices.Concat(d.Warnings, b.warnings), b.digest.String()

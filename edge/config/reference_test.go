@@ -47,7 +47,7 @@ This page is generated from the code that decodes the configuration:
 		document.child(name).children = nil
 	}
 	table(&out, "", document.children)
-	for _, kind := range []Kind{KindRoute, KindService, KindRelease, KindCertificate} {
+	for _, kind := range []Kind{KindRoute, KindService, KindRelease, KindAuthenticator, KindCertificate} {
 		document := documentKeys(kind)
 		fmt.Fprintf(&out, "\n### %s\n\n%s\n", kind, markdown(document.child("metadata").child("name").meaning))
 		if kind == KindRoute {

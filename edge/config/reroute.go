@@ -14,6 +14,7 @@ type Destination struct {
 	Route, Service string
 	Subset         string // the selector of the instances; empty for all
 	Path           string // as the upstream gets it; empty if it is not rewritten
+	Auth           string // see [Route.AuthText]
 }
 
 // Reroute is a sample request that two sets send to different destinations.
@@ -67,7 +68,7 @@ const (
 )
 
 // touchedRoutes returns the routes of d that have changed, that overlap a route that was added,
-// removed or matches other requests, or whose service or releases have changed.
+// removed or matches other requests, or whose service, releases or authenticators have changed.
 func (d *Documents) touchedRoutes(changes Changes, older, newer *Documents) (routes []*Route) {
 	touched := make(map[int]bool)
 	for _, ref := range slices.Concat(changes.Added, changes.Changed, changes.Removed) {
@@ -80,8 +81,10 @@ func (d *Documents) touchedRoutes(changes Changes, older, newer *Documents) (rou
 		}
 	}
 	services := changedServices(changes, older, newer)
+	isChanged := func(a *decoded) bool { return slices.Contains(changes.Changed, a.Ref) }
+	anyAuthenticator := slices.ContainsFunc(changes.Changed, func(ref Ref) bool { return ref.Kind == KindAuthenticator })
 	for i, r := range d.Routes {
-		if touched[i] || len(services) > 0 && services[r.Service] {
+		if touched[i] || anyAuthenticator && slices.ContainsFunc(r.authenticators, isChanged) || len(services) > 0 && services[r.Service] {
 			routes = append(routes, r)
 		}
 	}
@@ -123,7 +126,7 @@ func (d *Documents) destination(sample route.Sample, states federation.ReleaseSt
 		return to
 	}
 	r := d.Routes[index]
-	to.Route, to.Service = r.ID, r.Service
+	to.Route, to.Service, to.Auth = r.ID, r.Service, r.AuthText()
 	if rewritten, ok := r.Rewrite.Path.Apply(path); ok && rewritten != path {
 		to.Path = rewritten
 	}

@@ -43,7 +43,7 @@ func (d *Documents) replaceRoutes(documents []Document) *Documents {
 		slices.ContainsFunc(removed, func(s source) bool { return !d.isSelfContained(s.doc) }) {
 		return nil
 	}
-	b := &setBuilder{links: *d.links, count: len(d.sources) - len(removed), warnings: slices.Clone(d.Warnings), set: *d}
+	b := &setBuilder{links: *d.links, count: len(d.sources) - len(removed), warnings: slices.Clone(d.linkWarnings), set: *d}
 	b.matchers, b.protocols, b.shadowed = maps.Clone(b.matchers), maps.Clone(b.protocols), maps.Clone(b.shadowed)
 	set := &b.set
 	set.byRef, set.Digests, set.Routes, set.secretUsers = maps.Clone(d.byRef), maps.Clone(d.Digests), nil, slices.Clip(d.secretUsers)

@@ -84,6 +84,7 @@ func (b *setBuilder) readRoute(doc *draft) {
 
 	if len(b.problems) == 0 {
 		r.forwarding, r.filterConfigs = r.newForwarding(), configsOf(r.FilterChain())
+		doc.warnIfMatchesCredentials()
 		doc.warnIfHealthPathDiffers(o.child("rewrite"), service.HealthPath)
 	}
 }

@@ -184,6 +184,11 @@ func (d *Documents) SettingsOf(ref Ref) DocumentSettings {
 	for _, l := range known.lookups {
 		b.services[l.name] = l.found
 	}
+	if known.route != nil {
+		for _, a := range known.route.authenticators {
+			b.authenticators[a.Name] = a
+		}
+	}
 	doc := b.parse(&Document{Ref: ref, Workspace: known.workspace, Text: known.text})
 	if doc == nil {
 		return DocumentSettings{Ref: ref}

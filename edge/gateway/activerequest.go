@@ -25,16 +25,18 @@ type activeRequest struct {
 	route   *compiledRoute // nil without a match, and for requests from other edges
 	match   route.Input
 	tags    int  // the number of release tags in the header
+	missed  bool // the route is protected and covers the request, but does not match it
 	explain bool // the client has asked for x-gray-decision
 
 	reply     *filter.LocalReply // nil if the response is an endpoint's
 	reason    forward.Reason     // set if forwarding caused the reply
 	replyBody exchange.BytesBody
 
-	peerAddr netip.Addr // the address that Peer and Trusted were derived from
-	peerBuf  [len("ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255")]byte
-	idBuf    [32]byte
-	pathBuf  []byte
+	peerAddr   netip.Addr // the address that Peer and Trusted were derived from
+	peerBuf    [len("ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255")]byte
+	idBuf      [32]byte
+	pathBuf    []byte
+	protection *route.ProtectionCheck // nil until it is needed
 }
 
 // begin returns the exchange's state, ready for a request.
@@ -67,7 +69,7 @@ func (r *activeRequest) end() {
 	r.forward.Reset()
 	r.lane.Reset()
 	r.routing, r.route, r.match = nil, nil, route.Input{Header: r.match.Header}
-	r.tags, r.explain, r.reply, r.reason = 0, false, nil, forward.OK
+	r.tags, r.missed, r.explain, r.reply, r.reason = 0, false, false, nil, forward.OK
 	r.replyBody.Set(nil)
 }
 

@@ -29,15 +29,16 @@ type Config struct {
 type Route struct {
 	route.Route
 	policy.Forwarding
-	Filters   []filter.Config
-	Workspace string
+	Filters []filter.Config
+	route.Access
 }
 
 // routing is a compiled configuration. It is immutable.
 type routing struct {
-	table  *route.Table
-	routes []compiledRoute      // by the table's index
-	series map[string]seriesSet // of peer routes and none, by route id
+	table      *route.Table
+	protection *route.Protection    // nil if no route is protected
+	routes     []compiledRoute      // by the table's index
+	series     map[string]seriesSet // of peer routes and none, by route id
 	// These let the next configuration reuse what has not changed.
 	filters  [][]filter.Config // by the table's index
 	releases []*federation.Release
@@ -54,6 +55,7 @@ type compiledRoute struct {
 	// identityHeaders are removed from requests; see [filter.IdentityFilter].
 	identityHeaders []string
 	forward         forward.Route
+	methods         []string
 }
 
 // seriesSet holds a route's request metrics. It is short: one entry per subset.
@@ -123,10 +125,12 @@ func (g *Gateway) addLanes(r *routing) {
 func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err error) {
 	next = &routing{table: c.Table, routes: make([]compiledRoute, len(c.Routes)), filters: make([][]filter.Config, len(c.Routes)), releases: c.Releases}
 	sameReleases, finder := slices.Equal(c.Releases, old.releases), routeFinder{routes: old.routes}
+	protects := false
 	for i := range c.Routes {
 		r, compiled := &c.Routes[i], &next.routes[i]
-		next.filters[i] = r.Filters
-		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding}}
+		next.filters[i], protects = r.Filters, protects || r.Protected
+		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, methods: r.Methods,
+			forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding}}
 		if n, found := finder.find(r.ID); found {
 			before := &old.routes[n]
 			compiled.filters = before.filters
@@ -151,6 +155,13 @@ func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err
 			matchers[i] = c.Routes[i].Route
 		}
 		next.table, err = route.NewTable(matchers)
+	}
+	if err == nil && protects {
+		access := make([]route.Access, len(c.Routes))
+		for i := range c.Routes {
+			access[i] = c.Routes[i].Access
+		}
+		next.protection = route.NewProtection(next.table, access)
 	}
 	return next, kept, err
 }

@@ -129,6 +129,9 @@ func (r *activeRequest) decide() *filter.LocalReply {
 	if reply := r.route.filters.Request(&r.Request); reply != nil {
 		return reply
 	}
+	if r.missed {
+		return r.replyForMissed()
+	}
 	r.g.opts.Lanes.Assign(&r.Request, &r.lane, r.route.service, r.trustsTags())
 	r.forward.Tag, r.forward.Client, r.forward.Waited = r.Tag, r.Client, r.Waited()
 	if reply := r.replyFor(r.forward.Decide()); reply != nil {

@@ -3,6 +3,7 @@ package gateway
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
@@ -37,6 +38,9 @@ func (r *activeRequest) matchRoute() *filter.LocalReply {
 			!slices.Equal(table.Route(index).Methods, []string{http.MethodOptions}) {
 			return replyNoCORS
 		}
+		if r.routing.protection != nil {
+			index = r.protect(index)
+		}
 		r.setRoute(index)
 		return nil
 	case route.MethodNotAllowed:
@@ -45,6 +49,30 @@ func (r *activeRequest) matchRoute() *filter.LocalReply {
 	default:
 		return replyNoRoute
 	}
+}
+
+// protect returns the route for a request that has matched one. If it has missed a protected
+// route, that route's filters judge it, and it is not forwarded.
+func (r *activeRequest) protect(matched int) (index int) {
+	if r.protection == nil {
+		r.protection = new(route.ProtectionCheck)
+	}
+	if index = r.routing.protection.Missed(&r.match, matched, r.protection); index < 0 {
+		return matched
+	}
+	r.missed = true
+	return index
+}
+
+// replyForMissed returns the reply for a request that a protected route covers, but does not match.
+func (r *activeRequest) replyForMissed() *filter.LocalReply {
+	index, _, _ := r.routing.table.Match(&r.match)
+	r.Refusal = "the request does not match this protected route, and route " + r.routing.table.Route(index).ID + " may not answer for its path"
+	if methods := r.route.methods; len(methods) > 0 && !slices.Contains(methods, r.match.Method) {
+		r.ReplyHeader.Add("Allow", strings.Join(methods, ", "))
+		return replyMethod
+	}
+	return replyNoRoute
 }
 
 func (r *activeRequest) setRoute(index int) {

@@ -20,6 +20,8 @@ type Input struct {
 	// Header returns the first value of a header and whether it is present. Names are passed in
 	// lower case. It may be nil if no route has header matchers.
 	Header func(name string) (string, bool)
+
+	skip func(index int) bool // leaves routes out; may be nil
 }
 
 // Result is the outcome of a match.

@@ -84,11 +84,12 @@ func (n *node) overlapping(segments []segment, rest bool, visit func([]candidate
 
 // compatible reports whether a request can have the methods, headers and query of both routes.
 func (c *Compiled) compatible(other *Compiled) bool {
+	return c.sharesMethod(other) && !contradict(c.headers, other.headers) && !contradict(c.query, other.query)
+}
+
+func (c *Compiled) sharesMethod(other *Compiled) bool {
 	shared := func(method string) bool { return slices.Contains(other.Methods, method) }
-	if len(c.Methods) > 0 && len(other.Methods) > 0 && !slices.ContainsFunc(c.Methods, shared) {
-		return false
-	}
-	return !contradict(c.headers, other.headers) && !contradict(c.query, other.query)
+	return len(c.Methods) == 0 || len(other.Methods) == 0 || slices.ContainsFunc(c.Methods, shared)
 }
 
 // contradict reports whether no request satisfies both lists of matchers.

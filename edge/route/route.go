@@ -123,6 +123,8 @@ type Compiled struct {
 	host     string
 	wildcard bool
 	pattern  *pattern
+	// anyRequest makes the route match by host and path alone, at its usual rank. See [Protection].
+	anyRequest bool
 }
 
 // Compile returns the compiled route, or the error of [Route.Validate]. The route must not

@@ -180,6 +180,9 @@ func (t *Table) insert(c *Compiled, rank int32) error {
 	if len(c.Headers)+len(c.Query) > 0 {
 		leaf.conditions = &c.conditions
 	}
+	if c.anyRequest {
+		leaf = candidate{rank: rank}
+	}
 	n := t.root(c)
 	n.best = min(n.best, rank)
 	for i := range c.pattern.segments {

@@ -4,6 +4,7 @@ import "strings"
 
 // search is the state of one match. It lives on the caller's stack.
 type search struct {
+	table  *Table
 	in     *Input
 	method MethodSet // 0: a method that no route names
 	best   int32     // lowest rank that matched so far
@@ -19,7 +20,7 @@ type search struct {
 // MethodNotAllowed, pass allow to [Table.Allow]. It allocates only to decode an escaped query
 // parameter for a regular expression.
 func (t *Table) Match(in *Input) (index int, allow MethodSet, result Result) {
-	s := search{in: in, method: t.methods.bit(in.Method), best: rankNone}
+	s := search{table: t, in: in, method: t.methods.bit(in.Method), best: rankNone}
 	if len(t.exact) > 0 || len(t.wildcard) > 0 {
 		t.matchHost(&s)
 	}
@@ -123,7 +124,7 @@ func (s *search) try(candidates []candidate) {
 			}
 			continue
 		}
-		if s.matchConditions(c) {
+		if s.matchConditions(c) && (s.in.skip == nil || !s.in.skip(int(s.table.order[c.rank]))) {
 			s.best = c.rank
 			return
 		}

@@ -64,6 +64,7 @@ func (p *planner) describe(generation int64) (api.Plan, error) {
 	for _, r := range reroutes[:min(len(reroutes), maxReroutes)] {
 		plan.Reroutes = append(plan.Reroutes, api.Reroute{Request: r.Request, Before: api.Destination(r.Before), After: api.Destination(r.After)})
 	}
+	p.checkProtection(&plan, reroutes)
 	for _, warning := range p.after.Warnings {
 		if !slices.Contains(p.before.Warnings, warning) || strings.HasPrefix(warning.File, p.workspace+"/") {
 			plan.Warnings = append(plan.Warnings, api.FileProblem(p.inFile(warning)))

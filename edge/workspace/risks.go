@@ -43,6 +43,19 @@ func (p *planner) checkInstances(plan *api.Plan, changes config.Changes, states 
 	return nil
 }
 
+// checkProtection adds a risk if a change opens what was protected, as removing a narrow route can.
+func (p *planner) checkProtection(plan *api.Plan, reroutes []config.Reroute) {
+	seen := make(map[string]bool)
+	for _, r := range reroutes {
+		if wasProtected := r.Before.Auth != "" && r.Before.Auth != "public"; !wasProtected || r.After.Route == "" || r.After.Auth != "" || seen[r.Before.Route] || len(seen) == maxExamples {
+			continue
+		}
+		seen[r.Before.Route] = true
+		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskUnprotected, FileProblem: api.FileProblem(p.problemAt(config.Ref{Kind: config.KindRoute, Name: r.After.Route}, "spec",
+			fmt.Sprintf("a route without auth for %s, which route %s has protected with %s", r.Request, r.Before.Route, r.Before.Auth), "auth, or anybody can send these requests"))})
+	}
+}
+
 func specOf(docs *config.Documents, ref config.Ref) *rollout.Spec {
 	if n, found := slices.BinarySearchFunc(docs.Specs, ref.Name, func(s *rollout.Spec, name string) int { return strings.Compare(s.Name, name) }); found && ref.Kind == config.KindRelease {
 		return docs.Specs[n]

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/cel-go/cel"
+
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/identity"
@@ -20,6 +22,7 @@ type guard struct {
 	route           string
 	methods         []routeMethod
 	identityHeaders []string
+	expression      cel.Program // nil if there is none
 	log             *slog.Logger
 }
 
@@ -126,6 +129,9 @@ func (g *guard) authorize(r *filter.Request) (reason string) {
 				return "claim " + claim + " has none of the allowed values"
 			}
 		}
+	}
+	if g.expression != nil {
+		return evaluate(g.expression, r)
 	}
 	return ""
 }

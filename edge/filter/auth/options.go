@@ -2,10 +2,13 @@ package auth
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/google/cel-go/cel"
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
@@ -40,7 +43,17 @@ func (o Options) Names() (key string, names []string) {
 
 // Validate checks all but the authenticators. The error is a [federation.FieldErrors].
 func (o Options) Validate() error {
-	var wrong federation.FieldErrors
+	_, err := o.check()
+	return err
+}
+
+// check validates the options, and returns the compiled expression, if there is one.
+func (o Options) check() (cel.Program, error) {
+	expression, err := compileExpression(o.Expression)
+	wrong, ok := errors.AsType[federation.FieldErrors](err)
+	if err != nil && !ok {
+		return nil, err
+	}
 	switch key, names := o.Names(); {
 	case o.Any != nil && o.All != nil:
 		wrong.Add("all", "all and any", "one of them")
@@ -62,18 +75,19 @@ func (o Options) Validate() error {
 	if o.Optional && (len(o.Scopes) > 0 || len(o.Claims) > 0) {
 		wrong.Add("optional", "optional with scopes or claims, which a client could avoid by sending no credentials", "one of them, or an expression")
 	}
-	return wrong.Err()
+	return expression, wrong.Err()
 }
 
 // Compile implements [filter.Config].
 func (o Options) Compile(route filter.Route, _ []filter.Filter) (filter.Filter, error) {
-	if err := o.Validate(); err != nil {
+	expression, err := o.check()
+	if err != nil {
 		return nil, err
 	}
 	if _, names := o.Names(); len(names) != len(o.Authenticators) {
 		return nil, fmt.Errorf("auth: %d names, but %d authenticators", len(names), len(o.Authenticators))
 	}
-	g := &guard{Options: o, route: route.ID, log: route.Host.Log}
+	g := &guard{Options: o, route: route.ID, expression: expression, log: route.Host.Log}
 	for _, a := range o.Authenticators {
 		method, err := a.share(route.Host)
 		headers, wrong := a.claimHeaders()
@@ -87,10 +101,8 @@ func (o Options) Compile(route filter.Route, _ []filter.Filter) (filter.Filter, 
 			g.identityHeaders = append(g.identityHeaders, h.header)
 		}
 	}
-	for _, m := range g.methods {
-		if slices.ContainsFunc(g.identityHeaders, func(h string) bool { return exchange.Lookalike(h, m.CredentialHeader) }) {
-			g.identityHeaders = slices.DeleteFunc(g.identityHeaders, func(h string) bool { return exchange.Lookalike(h, m.CredentialHeader) })
-		}
+	for _, m := range g.methods { // the method must see it; it is replaced or removed afterwards
+		g.identityHeaders = slices.DeleteFunc(g.identityHeaders, func(h string) bool { return exchange.Lookalike(h, m.CredentialHeader) })
 	}
 	return g, nil
 }

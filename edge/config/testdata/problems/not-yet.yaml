@@ -1,7 +1,6 @@
 - id: users
   path: /users
   upstream: users
-  auth: { jwt: { issuer: x } }
   transcode: true
   compression: true
   mirror: other

@@ -1,0 +1,191 @@
+package route
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strings"
+	"unsafe"
+)
+
+// Access says who may use a route.
+type Access struct {
+	Workspace string
+	// Protected means that the route needs credentials. Public means that it needs none on purpose.
+	Protected, Public bool
+}
+
+// Protection finds the protected route that a request has missed on its way to a wider one. A request
+// misses a route by spelling the path in a way that only the upstream takes for the same. If the wider
+// route is unprotected, a request also misses a route by its method, headers or query. Routes of
+// different workspaces do not affect each other. A Protection is immutable.
+type Protection struct {
+	table  *Table
+	access []Access // by table's index
+	// loose has the routes of workspaces with protected routes, for paths from [foldPath]. In it,
+	// protected routes match by host and path alone.
+	loose   *Table
+	indexes []int       // in table, by loose's index
+	folded  []*Compiled // the routes of loose, by table's index
+}
+
+// NewProtection returns the protection of a table's routes, or nil if none is protected. It keeps access.
+func NewProtection(t *Table, access []Access) *Protection {
+	protects := make(map[string]bool)
+	for _, a := range access {
+		if a.Protected {
+			protects[a.Workspace] = true
+		}
+	}
+	if len(protects) == 0 {
+		return nil
+	}
+	p := &Protection{table: t, access: access, folded: make([]*Compiled, len(access))}
+	var routes []*Compiled
+	for i, c := range t.routes {
+		if protects[access[i].Workspace] {
+			loose := *c
+			loose.pattern, loose.anyRequest = c.pattern.folded(), access[i].Protected
+			routes, p.indexes, p.folded[i] = append(routes, &loose), append(p.indexes, i), &loose
+		}
+	}
+	p.loose, _ = NewCompiledTable(routes, nil) // they fit into t
+	return p
+}
+
+// ProtectionCheck is the reusable memory of [Protection.Missed]. The zero value is ready for use.
+type ProtectionCheck struct {
+	p       *Protection
+	matched int
+	path    string
+	loose   Input
+	buf     []byte
+}
+
+// Missed returns the index of the protected route that covers a request, although the request has matched
+// another route. It returns -1 if there is none. It does not allocate for the usual request.
+func (p *Protection) Missed(in *Input, matched int, c *ProtectionCheck) int {
+	if p.folded[matched] == nil || p.access[matched].Protected && isFolded(in.Path) {
+		return -1
+	}
+	skip := c.loose.skip
+	if skip == nil {
+		skip = c.skip
+	}
+	c.p, c.matched, c.path, c.loose = p, matched, in.Path, *in
+	c.loose.Path, c.buf = foldPath(c.buf, in.Path)
+	c.loose.skip = skip
+	index, _, result := p.loose.Match(&c.loose)
+	if c.p = nil; result != Matched || p.indexes[index] == matched || !p.access[p.indexes[index]].Protected {
+		return -1
+	}
+	return p.indexes[index]
+}
+
+// skip reports whether a route of the loose table has no say about the request.
+func (c *ProtectionCheck) skip(looseIndex int) bool {
+	index := c.p.indexes[looseIndex]
+	route, matched := c.p.table.routes[index], c.p.table.routes[c.matched]
+	switch {
+	case c.p.access[index].Workspace != c.p.access[c.matched].Workspace:
+		return true
+	case !c.p.access[index].Protected || index == c.matched:
+		return false
+	case !route.sharesMethod(matched): // a public GET next to a protected POST
+		return true
+	case c.p.access[c.matched].Protected && len(route.Methods) > 0 && !slices.Contains(route.Methods, c.loose.Method):
+		return true
+	case route.pattern.match(c.path): // it has seen this spelling
+		return c.p.access[c.matched].Protected || c.p.access[c.matched].Public && route.samePlace(matched)
+	}
+	// Another spelling matters only to the same service, and may have a route of its own.
+	return route.Service != matched.Service || c.p.folded[index].samePlace(c.p.folded[c.matched])
+}
+
+// samePlace reports whether two routes have the same host and path.
+func (c *Compiled) samePlace(other *Compiled) bool {
+	return c.host == other.host && c.wildcard == other.wildcard && c.pattern.rest == other.pattern.rest &&
+		slices.EqualFunc(c.pattern.segments, other.pattern.segments, func(a, b segment) bool { return a.kind == b.kind && a.text == b.text })
+}
+
+func (p *pattern) match(path string) bool {
+	rest, more := strings.CutPrefix(path, "/")
+	for i := range p.segments {
+		if !more {
+			return false
+		}
+		var text string
+		if text, rest, more = strings.Cut(rest, "/"); !p.segments[i].match(text) {
+			return false
+		}
+	}
+	return p.rest || !more
+}
+
+// folded returns the pattern for paths from [foldPath].
+func (p *pattern) folded() *pattern {
+	folded := &pattern{rest: p.rest}
+	for i, s := range p.segments {
+		switch {
+		case s.kind == segmentRegex:
+			s.set, s.regex = nil, regexp.MustCompile("(?i)"+s.regex.String())
+		case s.kind == segmentLiteral && (s.text != "" || i > 0):
+			path, _ := foldPath(nil, "/"+s.text)
+			for text := range strings.FieldsFuncSeq(path, func(c rune) bool { return c == '/' }) {
+				folded.segments = append(folded.segments, segment{kind: segmentLiteral, text: text})
+			}
+			continue
+		}
+		folded.segments = append(folded.segments, s)
+	}
+	return folded
+}
+
+// foldPath returns a normalised path as the most tolerant servers read it. Express and ASP.NET ignore
+// letter case and a final slash. Tomcat drops what follows ";" in a segment. nginx and IIS take
+// %2F or %5C for a slash. All then resolve dot segments. The result may point into buf.
+func foldPath(buf []byte, path string) (string, []byte) {
+	if isFolded(path) {
+		return path, buf
+	}
+	buf = buf[:0]
+	start, inParameters := 0, false // start is where the current segment's slash is
+	endSegment := func() {
+		switch string(buf[start:]) {
+		case "/", "/.":
+			buf = buf[:start]
+		case "/..":
+			buf = buf[:max(bytes.LastIndexByte(buf[:start], '/'), 0)]
+		}
+	}
+	for i := 0; i < len(path); i++ {
+		c := path[i]
+		if c == '%' && i+2 < len(path) && (path[i+1:i+3] == "2F" || path[i+1:i+3] == "5C") && !inParameters {
+			c, i = '/', i+2
+		}
+		switch {
+		case c == '/':
+			endSegment()
+			start, inParameters, buf = len(buf), false, append(buf, '/')
+		case c == ';' || inParameters:
+			inParameters = true
+		case 'A' <= c && c <= 'Z':
+			buf = append(buf, c+'a'-'A')
+		default:
+			buf = append(buf, c)
+		}
+	}
+	if endSegment(); len(buf) == 0 {
+		buf = append(buf, '/')
+	}
+	return unsafe.String(&buf[0], len(buf)), buf
+}
+
+func isFolded(path string) bool {
+	for i := range len(path) {
+		if c := path[i]; c == ';' || c == '%' || 'A' <= c && c <= 'Z' {
+			return false
+		}
+	}
+	return len(path) <= 1 || path[len(path)-1] != '/'
+}
