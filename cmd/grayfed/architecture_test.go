@@ -78,7 +78,7 @@ var mayImport = map[string][]string{
 	"chaos/lab/etcd":      {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"chaos/lab/sample":    {"edge/api", "edge/api/registrar", "federation"},
 	"cmd/peerbench":       {"chaos/lab/freeport", "edge/api", "federation", "federation/rollout", "github.com/prometheus/procfs", "go.etcd.io/etcd/client/v3", "go.uber.org/zap", "golang.org/x/sync/errgroup", "golang.org/x/sys/unix"},
-	"cmd/grayfed":         {"cmd/grayfed/releaseview", "federation/rollout", "edge", "edge/api", "edge/api/registrar", "federation", "federation/wait", "edge/config", "chaos", "chaos/*", "chaos/lab/*", "github.com/coreos/go-systemd/v22/daemon", "github.com/spf13/cobra", "go.yaml.in/yaml/v3", "golang.org/x/sys/unix"},
+	"cmd/grayfed":         {"cmd/grayfed/releaseview", "edge/filter/auth/apikey", "federation/rollout", "edge", "edge/api", "edge/api/registrar", "federation", "federation/wait", "edge/config", "chaos", "chaos/*", "chaos/lab/*", "github.com/coreos/go-systemd/v22/daemon", "github.com/spf13/cobra", "go.yaml.in/yaml/v3", "golang.org/x/sys/unix"},
 	"deploy/container":    {"github.com/google/go-containerregistry/pkg", "golang.org/x/crypto/x509roots/fallback/bundle"},
 	"deploy/systemd":      {}, // a test of the unit
 	"deploy/loadbalancer": {}, // a test of the files there
@@ -100,6 +100,8 @@ var mayImport = map[string][]string{
 	"edge/filter/auth/jwt": {"federation", "federation/wait", "edge/exchange", "edge/codec", "edge/identity", "edge/filter", "edge/filter/auth", "github.com/lestrrat-go/jwx/v3"},
 	// The status of a release, for people.
 	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
+	// Protected routes, for the tests of methods.
+	"edge/filter/auth/methodtest": {"federation", "edge/*", "edge/filter/auth", "edge/gateway/gatewaytest"},
 	// Real agents for the tests of others.
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"failover/consul/consultest": {"github.com/hashicorp/consul/api"},

@@ -97,7 +97,7 @@ register exits with the code of its program.`,
 		newEdgeCommand(), newRegisterCommand(),
 		newGetCommand(), newHistoryCommand(), newExplainCommand(), newDrainCommand(), newUndrainCommand(), newWeightCommand(),
 		newApplyCommand(), newDiffCommand(), newRollbackCommand(), newResolveCommand(), newSecretCommand(), newReleaseCommand(),
-		newValidateCommand(), newSchemaCommand(), newHealthcheckCommand(), newDrillCommand(), newVersionCommand(),
+		newAPIKeyCommand(), newValidateCommand(), newSchemaCommand(), newHealthcheckCommand(), newDrillCommand(), newVersionCommand(),
 	)
 	return root
 }

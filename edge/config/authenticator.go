@@ -8,6 +8,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/auth"
+	"github.com/grayfed/grayfed/edge/filter/auth/apikey"
 	"github.com/grayfed/grayfed/edge/filter/auth/jwt"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -18,7 +19,7 @@ var authMethods = []authMethod{
 
 	// methodKey[oidc.Options]("oidc", ...),
 
-	// api_keys, basic, mtls, introspection, external
+	methodKey[apikey.Options]("api_keys", "Checks API keys against their hashes."),
 }
 
 type authMethod struct {

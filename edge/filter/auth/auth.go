@@ -139,6 +139,7 @@ func (g *guard) authorize(r *filter.Request) (reason string) {
 // Decided implements [filter.DecisionFilter]. Filters in between still see the credentials.
 func (g *guard) Decided(r *filter.Request) *filter.LocalReply {
 	s := filter.State[state](r)
+	g.removeParameters(r)
 	for i := range g.methods {
 		m, accepted := &g.methods[i], s.identities[i] != nil
 		if m.forwarding != nil {
@@ -158,6 +159,14 @@ func (g *guard) Decided(r *filter.Request) *filter.LocalReply {
 		}
 	}
 	return nil
+}
+
+func (g *guard) removeParameters(r *filter.Request) {
+	for i := range g.methods {
+		if name := g.methods[i].CredentialParameter; name != "" {
+			RemoveParameter(r, name)
+		}
+	}
 }
 
 // hasChecked reports whether a method has accepted the credentials in a header.
@@ -211,6 +220,7 @@ func appendValue(b []byte, value string, separator byte) []byte {
 
 // Response implements [filter.ResponseFilter].
 func (g *guard) Response(r *filter.Request) {
+	g.removeParameters(r) // for the access log, if a filter has replied before Decided
 	for _, field := range filter.State[state](r).header {
 		if exchange.EqualFold(field.Name, "Cache-Control") {
 			r.Response.Header.DelName(field.Name)

@@ -43,6 +43,9 @@ type Description struct {
 	// CredentialHeader is the header that the method reads, or "". If a request passes by a method
 	// with another header, this one is removed, because nobody has checked it.
 	CredentialHeader string
+	// CredentialParameter is the query parameter that the method reads, or "". Neither the upstream
+	// nor the access log gets it.
+	CredentialParameter string
 	// UpstreamHeaders are those that Forward may set. They are removed from clients' requests.
 	UpstreamHeaders []string
 }
