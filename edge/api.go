@@ -29,6 +29,7 @@ func (e *Edge) openAdmin(ctx context.Context) error {
 		Documents:        documents{e},
 		Workspaces:       func() *workspace.Manager { return e.workspaces },
 		Releases:         func() admin.Releases { return e.releases },
+		Tags:             func() admin.TagSigner { return e.releases },
 		Certificates:     e.certificates,
 		Explainer:        explainer{e},
 		Failover:         e.failoverStatus,

@@ -35,6 +35,7 @@ func (e explainer) answer(x gateway.Explanation) api.Explanation {
 	result := api.Explanation{
 		Outcome: outcomeOf(&x), Status: x.Status, Detail: x.Detail,
 		Route: x.Route, Service: x.Service, Release: x.Release, Subset: x.Subset, Reason: x.Reason,
+		RefusedTag: x.RefusedTag, RefusedTagReason: x.RefusedTagReason,
 	}
 	if x.UpstreamPath != "" {
 		result.Path, result.UpstreamPath, result.UpstreamHost = x.Path, x.UpstreamPath, x.UpstreamHost

@@ -19,7 +19,7 @@ func (e *Edge) loadTagKeys(context.Context) (err error) {
 
 func (e *Edge) newReleases(context.Context) error {
 	e.releases = release.New(release.Options{
-		Bootstrap: e.bootstrap, Store: e.releaseStates, Federation: releaseFederation{e}, Catalog: e.catalog, Lanes: e.lanes,
+		Bootstrap: e.bootstrap, Store: e.releaseStates, Federation: releaseFederation{e}, Catalog: e.catalog, Lanes: e.lanes, TagKeys: e.tagKeys,
 		Tentative: func() bool { return e.workspaces != nil && e.workspaces.Tentative() },
 		Route: func(states federation.ReleaseStates, services []*federation.Service, releases []*federation.Release) {
 			e.forwarder.SetReleaseStates(states)

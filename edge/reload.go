@@ -8,6 +8,7 @@ import (
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/health"
 	"github.com/grayfed/grayfed/edge/reload"
+	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/gossip"
 	"github.com/grayfed/grayfed/registry/dns"
 )
@@ -29,6 +30,9 @@ func (e *Edge) activate(docs *config.Documents) error {
 	e.monitor.SetChecks(healthChecks(docs))
 	e.upstreams.SetUpstreams(upstreamsOf(docs))
 	e.serveCertificates(docs)
+	if !e.tagKeys.HasKey() && slices.ContainsFunc(docs.Releases, func(r *federation.Release) bool { return r.Access != nil }) {
+		e.log.Warn("a release has access, but the edge has no key: signed tags are refused, and calls between services leave the release; set release_tags.key_file in edge.yaml")
+	}
 	return nil
 }
 

@@ -45,7 +45,7 @@ cluster: {{.Zone.Name}}
 zone: {{.Zone.Name}}
 region: {{.Zone.Region}}
 data_dir: {{printf "%q" .DataDir}}
-{{- if .SecretsKey}}
+{{- if .InEtcd}}
 documents: etcd
 {{- else}}
 documents: {{printf "%q" .Documents}}
@@ -93,10 +93,8 @@ dns:
   address: {{.DNS}}
   domain: {{.Domain}}
 {{- end}}
-{{- with .SecretsKey}}
 secrets:
-  key_file: {{printf "%q" .}}
-{{- end}}
+  key_file: {{printf "%q" .SecretsKey}}
 log:
   format: text
   access: {{.AccessLog}}
@@ -194,7 +192,7 @@ func (l *Lab) writeConfig() error {
 			"Data": l.at(z.Name, z.Data), "Admin": l.at(z.Name, z.Admin), "Gossip": l.at(z.Name, z.Gossip),
 			"Etcd": l.etcdClients(n), "Peers": peers, "Strict": !l.opts.OneRelease,
 			"DNS": l.at(z.Name, z.DNS), "Domain": Domain, "Standby": l.standby(z), "SecretsKey": secretsKey,
-			"Gradual": l.opts.Gradual,
+			"Gradual": l.opts.Gradual, "InEtcd": l.opts.DocumentsInEtcd,
 		}
 		if l.opts.Namespaces {
 			values["Secured"] = map[string]string{

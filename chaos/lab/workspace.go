@@ -11,12 +11,9 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 )
 
-// secretsKey returns the file with the key of the secrets in etcd, or "" if edges read files. It
-// keeps the key of an earlier run, because etcd still has that run's secrets.
+// secretsKey returns the file with the key of the secrets in etcd, from which edges also derive the key
+// for release tags. It keeps the key of an earlier run, because etcd still has that run's secrets.
 func (l *Lab) secretsKey() (string, error) {
-	if !l.opts.DocumentsInEtcd {
-		return "", nil
-	}
 	file := l.secretFile("secrets.key")
 	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 		return file, err

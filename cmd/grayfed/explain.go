@@ -40,7 +40,7 @@ selected or skipped.`,
 	flags.StringVar(&request.Method, "method", "GET", "method of the request")
 	flags.StringVar(&request.Host, "host", "", "Host header of the request")
 	flags.StringVar(&request.Tag, "release-tag", "", "value of the x-release-tag header")
-	flags.StringVar(&request.ClientIP, "client-ip", "", "address of the client, for routes that accept release tags only from trusted clients")
+	flags.StringVar(&request.ClientIP, "client-ip", "", "address of the client, for routes and releases that accept tags only from some networks")
 	flags.StringArrayVarP(&headers, "header", "H", nil, "request header, NAME:VALUE (repeatable)")
 	completeWords(command, "method", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 	complete(command, "release-tag", to.live(releaseNames))
@@ -78,6 +78,9 @@ func explainTable(request api.ExplainRequest, e *api.Explanation) string {
 		{"subset", e.Subset}, {"rung", e.Rung}, {"zone", e.Zone}, {"reason", e.Reason},
 	} {
 		field(fact[0], fact[1])
+	}
+	if e.RefusedTag != "" {
+		field("refused", "the tag of release "+e.RefusedTag+": "+e.RefusedTagReason)
 	}
 	if e.Endpoint != nil {
 		field("endpoint", candidate(*e.Endpoint))

@@ -25,7 +25,7 @@ others in GRAYFED_EDGE. The release continues without it.
 
 func newReleaseCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use:   "release status|start|promote|pause|resume|abort",
+		Use:   "release status|start|promote|pause|resume|abort|tag",
 		Short: "Give a release to more and more users, or take it back",
 		Long: `A release with steps goes to a growing share of users, the same users in all zones. The edges
 compare its errors and slow answers with the baseline's, take the steps by themselves, and abort
@@ -37,7 +37,7 @@ it if it does harm. Applying a Release document starts nothing: grayfed release 
   grayfed release abort v2-beta -m 'checkout fails'`,
 		Args: knownCommand,
 		RunE: func(*cobra.Command, []string) error {
-			return usageError(errors.New("name what to do: status, start, promote, pause, resume or abort"))
+			return usageError(errors.New("name what to do: status, start, promote, pause, resume, abort or tag"))
 		},
 	}
 	command.AddCommand(
@@ -90,6 +90,7 @@ Without --edge, it goes to all edges in GRAYFED_EDGE at once, and one is enough.
 `,
 			Example: "  grayfed release abort v2-beta -m 'checkout fails'",
 		}),
+		newReleaseTagCommand(),
 	)
 	return command
 }

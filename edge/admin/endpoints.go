@@ -70,6 +70,7 @@ func allEndpoints() []endpoint {
 		{method: http.MethodPost, path: "/v1/releases/{name}/pause", write: true, workspace: true, serve: commandRelease(rollout.CommandPause)},
 		{method: http.MethodPost, path: "/v1/releases/{name}/resume", write: true, workspace: true, serve: commandRelease(rollout.CommandResume)},
 		{method: http.MethodPost, path: "/v1/releases/{name}/abort", write: true, workspace: true, serve: commandRelease(rollout.CommandAbort)},
+		{method: http.MethodPost, path: "/v1/releases/{name}/tag", write: true, workspace: true, serve: (*Server).signTag},
 		{method: http.MethodGet, path: "/v1/routes", serve: (*Server).getRoutes},
 		{method: http.MethodGet, path: "/v1/config", serve: (*Server).getConfig},
 		{method: http.MethodGet, path: "/v1/documents", serve: (*Server).getDocuments},

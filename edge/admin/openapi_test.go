@@ -74,7 +74,8 @@ func goTypes() map[string]any {
 		"Generation": federation.Generation{}, "Progress": api.Progress{}, "EdgeProgress": api.EdgeProgress{}, "History": api.History{},
 		"Workspaces": api.Workspaces{}, "Workspace": api.Workspace{}, "DocumentTexts": api.DocumentTexts{}, "DocumentText": api.DocumentText{},
 		"ReleaseStep": rollout.Step{}, "ReleaseStatus": api.ReleaseStatus{}, "ReleaseEdge": api.ReleaseEdge{}, "Shortfall": rollout.Shortfall{}, "Verdict": rollout.Verdict{},
-		"Counts": rollout.Counts{}, "CheckResult": rollout.CheckResult{}, "LostTags": api.LostTags{}, "ReleaseChange": rollout.Change{}, "ReleaseCommand": api.ReleaseCommand{}, "Risk": api.Risk{},
+		"Counts": rollout.Counts{}, "CheckResult": rollout.CheckResult{}, "LostTags": api.LostTags{}, "ReleaseChange": rollout.Change{}, "ReleaseCommand": api.ReleaseCommand{},
+		"TagRequest": api.TagRequest{}, "SignedTag": api.SignedTag{}, "Risk": api.Risk{},
 		"Secrets": api.Secrets{}, "Secret": api.Secret{}, "SecretValue": api.SecretValue{},
 	}
 }

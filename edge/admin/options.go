@@ -86,8 +86,9 @@ type Options struct {
 	Registry  func() Registry
 	Status    Status
 	Documents Documents
-	// Releases is first called during Run.
+	// Releases and Tags are first called during Run.
 	Releases func() Releases
+	Tags     func() TagSigner
 	// Workspaces is first called during Run. It is nil, or returns nil, if the documents are files.
 	Workspaces func() *workspace.Manager
 	// Certificates returns the certificates of the data and peer listeners. It may be nil.
@@ -106,9 +107,9 @@ type Options struct {
 }
 
 func (o *Options) validate() error {
-	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil || o.Releases == nil ||
+	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil || o.Releases == nil || o.Tags == nil ||
 		o.Explainer == nil || o.Failover == nil || o.Events == nil || o.Ready == nil || o.Gatherer == nil || o.Log == nil {
-		return errors.New("admin: the options Catalog, Registry, Status, Documents, Releases, Explainer, Failover, Events, Ready, Gatherer and Log are required")
+		return errors.New("admin: the options Catalog, Registry, Status, Documents, Releases, Tags, Explainer, Failover, Events, Ready, Gatherer and Log are required")
 	}
 	address, err := listenAddress(o.Address)
 	if err == nil && !address.Addr().IsLoopback() && (o.CertFile == "" || o.TokensFile == "") {

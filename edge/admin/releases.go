@@ -15,6 +15,11 @@ type Releases interface {
 	Command(ctx context.Context, spec *rollout.Spec, command rollout.Command, body api.ReleaseCommand, client string) error
 }
 
+// TagSigner signs release tags for testers. Its errors are like those of [Releases].
+type TagSigner interface {
+	SignTag(spec *rollout.Spec, body api.TagRequest, client string) (*api.SignedTag, error)
+}
+
 func (s *Server) getReleases(r *request) (any, error) {
 	answer := api.Releases{Revision: s.opts.Catalog.Snapshot().Revision, Releases: []api.Release{}}
 	for _, release := range s.opts.Documents.Releases() {
@@ -54,6 +59,22 @@ func commandRelease(command rollout.Command) handlerFunc {
 		}
 		return s.wireRelease(spec, r), nil
 	}
+}
+
+// signTag needs a token that may change the release's workspace, because that token could also remove the rule.
+func (s *Server) signTag(r *request) (any, error) {
+	spec, err := s.opts.Releases().Spec(r.vars["name"])
+	if err != nil {
+		return nil, err
+	}
+	if err := r.authorizeFor(spec.Workspace); err != nil {
+		return nil, err
+	}
+	var body api.TagRequest
+	if err := s.readJSON(r, &body); err != nil {
+		return nil, err
+	}
+	return s.opts.Tags().SignTag(spec, body, r.actor)
 }
 
 func (s *Server) readJSON(r *request, into any) error {

@@ -59,6 +59,7 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 		Status:           r.state,
 		Documents:        r.state,
 		Releases:         func() Releases { return r.state },
+		Tags:             func() TagSigner { return r.state },
 		Explainer:        r.state,
 		Failover:         r.state.Failover,
 		Events:           r.events,
@@ -380,7 +381,7 @@ func (s *state) Releases() []*federation.Release {
 	return s.releases
 }
 
-// Spec, Status and Command are fakes. The tests of package edge run real releases.
+// Spec, Status, SignTag and Command are fakes. The tests of package edge run real releases.
 func (s *state) Spec(name string) (*rollout.Spec, error) {
 	for _, r := range s.Releases() {
 		if r.Name == name {
@@ -391,6 +392,10 @@ func (s *state) Spec(name string) (*rollout.Spec, error) {
 }
 
 func (*state) Status(*rollout.Spec) api.ReleaseStatus { return idleStatus() }
+
+func (*state) SignTag(spec *rollout.Spec, _ api.TagRequest, _ string) (*api.SignedTag, error) {
+	return &api.SignedTag{Release: spec.Name}, nil
+}
 
 func idleStatus() api.ReleaseStatus {
 	return api.ReleaseStatus{

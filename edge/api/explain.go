@@ -11,8 +11,8 @@ type ExplainRequest struct {
 	Headers map[string]string `json:"headers,omitempty"`
 	// Tag is the value of x-release-tag. If it is set, Headers must not have that header.
 	Tag string `json:"release_tag,omitempty"`
-	// ClientIP is the client's address, for routes that accept release tags only from trusted
-	// clients. Without it the client is untrusted.
+	// ClientIP is the client's address, for routes and releases that accept tags only from some
+	// networks. Without it the client is untrusted.
 	ClientIP string `json:"client_ip,omitempty"`
 }
 
@@ -46,6 +46,9 @@ type Explanation struct {
 	Subset string `json:"subset,omitempty"`
 	Rung   string `json:"rung,omitempty"`
 	Zone   string `json:"zone,omitempty"`
+	// RefusedTag is the first release whose name was removed from the tag, and RefusedTagReason says why.
+	RefusedTag       string `json:"refused_tag,omitempty"`
+	RefusedTagReason string `json:"refused_tag_reason,omitempty"`
 	// Reason is why the lane was chosen, or why none was: untagged, in-release, not-in-release, unknown-tag, ...
 	Reason   string     `json:"reason,omitempty"`
 	Endpoint *Candidate `json:"endpoint,omitempty"`

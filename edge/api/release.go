@@ -116,3 +116,30 @@ func (c *Client) Release(ctx context.Context, name string) (*Release, error) {
 func (c *Client) CommandRelease(ctx context.Context, name string, command rollout.Command, body ReleaseCommand) (*Release, error) {
 	return call[Release](ctx, c, http.MethodPost, "/v1/releases/"+url.PathEscape(name)+"/"+string(command), body, WriteOptions{})
 }
+
+// TagRequest asks for a signed release tag.
+type TagRequest struct {
+	For federation.Duration `json:"for"`           // 1s to 720h
+	URL string              `json:"url,omitempty"` // the page that the link opens
+	// Author and Reason go into the edge's log.
+	Author string `json:"author,omitempty"`
+	Reason string `json:"reason,omitempty"`
+}
+
+// SignedTag lets whoever has it use a release until it expires.
+type SignedTag struct {
+	Release string    `json:"release"`
+	Expires time.Time `json:"expires"`
+	Header  string    `json:"header"` // the value of x-release-tag
+	Query   string    `json:"query"`  // the parameter that makes any URL of an edge a link
+	// Link sets the tester's cookie, and LeaveLink removes it. Both are empty without [TagRequest.URL].
+	Link      string `json:"link,omitempty"`
+	LeaveLink string `json:"leave_link,omitempty"`
+	// Restricted is false if the release has no access rule.
+	Restricted bool `json:"restricted"`
+}
+
+// SignTag returns a signed tag. Status 409: the release accepts no signed tags, or the edge has no key.
+func (c *Client) SignTag(ctx context.Context, name string, body TagRequest) (*SignedTag, error) {
+	return call[SignedTag](ctx, c, http.MethodPost, "/v1/releases/"+url.PathEscape(name)+"/tag", body, WriteOptions{})
+}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/rollout"
@@ -11,12 +12,13 @@ import (
 type release struct {
 	*rollout.Spec
 	selectors map[string]place // by service; only the valid ones
+	access    place
 }
 
 func (b *setBuilder) readRelease(doc *draft) {
 	o := doc.spec
 	r := &federation.Release{Name: doc.Name, Owner: doc.workspace, Fallback: federation.Strict, Services: make(map[string]federation.Selector)}
-	doc.release = &release{&rollout.Spec{Release: r, Workspace: doc.workspace}, make(map[string]place)}
+	doc.release = &release{Spec: &rollout.Spec{Release: r, Workspace: doc.workspace}, selectors: make(map[string]place)}
 	doc.nameKey.expect(r.Name != "baseline" && r.Name != "none", "a name other than baseline and none, which metrics and logs use")
 	o.optional("services", "The services that the release changes, by name.", func(o *object) {
 		for _, name := range o.validNames("service") {
@@ -39,11 +41,41 @@ func (b *setBuilder) readRelease(doc *draft) {
 	o.choice("fallback", (*string)(&r.Fallback), string(federation.Strict), string(federation.Permissive)).
 		doc("What happens when no instance of the release is usable in any zone: 503 (strict), or the baseline answers (permissive, the default with steps).")
 	o.flag("paused", &r.Paused).doc("Treats requests of the release like untagged ones.")
+	access := o.optional("access", "Who may use the release's tag; any one of claims, networks and signed admits a request, and others go on without the tag.", intoNew(&r.Access, decodeAccess)).
+		otherwise("everybody")
+	if o.entries["access"] != nil && access.node == nil { // a rule that has lost its lines must not open the release
+		o.rejectName("access", "access without a value", accessRule)
+	}
+	doc.release.access = access.place()
 	doc.decodeRollout(doc.release.Spec)
 	for _, name := range []string{"percent", "weight"} {
 		o.rejectName(name, "an unknown field", "steps, such as [{ percent: 5 }]")
 	}
 	o.planned("schedule")
+}
+
+const accessRule = "at least one of claims, networks and signed: true"
+
+func decodeAccess(a *federation.Access, o *object) {
+	claims := o.optional("claims", "Admits a client that has one of the listed values in each of these claims; only routes with auth have claims.", func(o *object) {
+		a.Claims = make(map[string][]string)
+		for _, name := range o.names("NAME") {
+			var values []string
+			o.texts(name, &values, maxList).required("a list of values").notEmpty("an empty list", "at least one value").doc("The exact values.")
+			if a.Claims[name] = values; !validClaimName(name) {
+				o.rejectName(name, "name "+federation.Quote(name), claimNameRule)
+			}
+		}
+	})
+	o.texts("claims_from", &a.ClaimsFrom, maxList).check(federation.ValidName, "a workspace's name").otherwise("only the release's workspace").
+		doc("Other workspaces whose routes and authenticators may vouch for claims.")
+	networks := o.networks("networks", &a.Networks).doc("Admits clients with these addresses; behind a load balancer it needs trusted_proxies.")
+	o.flag("signed", &a.Signed).doc("Admits tags and links from grayfed release tag.")
+	o.flag("plain_tag", &a.PlainTag).
+		doc("Keeps the edge's signature out of x-release-tag, for services that compare the whole header with a name; services must then pass on baggage.")
+	if len(a.Claims) == 0 && len(networks.items) == 0 && !a.Signed && (claims.node == nil || claims.accepted()) {
+		o.reject("a rule that admits nobody", accessRule)
+	}
 }
 
 // checkCoveredService checks the service that k names in a release. It must have a baseline,
@@ -83,6 +115,9 @@ func (b *setBuilder) linkRelease(r *release) {
 			}
 		}
 		b.covering[name] = append(b.covering[name], r.Release)
+	}
+	if r.Access != nil && slices.ContainsFunc(r.Users.Always, func(v rollout.Value) bool { return v.Key.Claim == "" }) {
+		b.warnings.add(r.access.problem("access, but users.always admits anybody who sends a header, cookie or query parameter", "only claim in users.always"))
 	}
 	b.set.Releases, b.set.Specs = append(b.set.Releases, r.Release), append(b.set.Specs, r.Spec)
 }

@@ -76,8 +76,6 @@ func decodeSteps(steps *[]rollout.Step, o *object) *key {
 		doc("Growing shares of users, from grayfed release start on; after the last step the release is the baseline.")
 }
 
-const noClaims = "claim, which needs verified identities, and this version checks no tokens"
-
 func decodeUsers(u *rollout.Users, o *object) {
 	keys := mappings(o, "sticky_by", &u.StickyBy, maxUserKeys, decodeUserKey).notEmpty("an empty list", "at least one key").
 		otherwise("client_ip, or only the cookie of set_cookie").doc("What identifies a user; the first key that a request has is used, and a request without any gets the baseline.")
@@ -103,14 +101,19 @@ func validKeyName(name string) bool {
 
 const keyNameRule = `1 to 128 printable ASCII bytes, without = ; & : , "`
 
+// validClaimName also accepts URLs, which some providers use as names.
+func validClaimName(name string) bool { return name != "" && printableASCII(name, 128) }
+
+const claimNameRule = "1 to 128 printable ASCII bytes, such as sub or realm_access.roles"
+
 func decodeUserKey(k *rollout.UserKey, o *object) {
 	o.text("header", &k.Header).check(validKeyName, keyNameRule).doc("Name of a header.")
 	o.text("cookie", &k.Cookie).check(validKeyName, keyNameRule).doc("Name of a cookie.")
 	o.text("query", &k.Query).check(validKeyName, keyNameRule).doc("Name of a query parameter.")
 	o.flag("client_ip", &k.ClientIP).doc("The client's IP address; behind a load balancer it needs trusted_proxies.")
-	const allowed = "one of header, cookie, query (with a name) and client_ip (true)"
-	if o.rejectName("claim", noClaims, allowed); o.entries["claim"] == nil && (len(o.order) != 1 || *k == rollout.UserKey{}) {
-		o.reject(fmt.Sprint(len(o.order), " keys"), allowed)
+	o.text("claim", &k.Claim).check(validClaimName, claimNameRule).doc("Name of a claim, such as sub; only routes with auth have claims.")
+	if len(o.order) != 1 || *k == (rollout.UserKey{}) {
+		o.reject(fmt.Sprint(len(o.order), " keys"), "one of header, cookie, query, claim (with a name) and client_ip (true)")
 	}
 }
 
@@ -122,20 +125,22 @@ func decodeUserMatch(m *rollout.Match, o *object) {
 		{"header", "header", func(name string) rollout.UserKey { return rollout.UserKey{Header: name} }},
 		{"cookie", "cookie", func(name string) rollout.UserKey { return rollout.UserKey{Cookie: name} }},
 		{"query", "query parameter", func(name string) rollout.UserKey { return rollout.UserKey{Query: name} }},
+		{"claim", "claim, which may also be a list with that value", func(name string) rollout.UserKey { return rollout.UserKey{Claim: name} }},
 	} {
 		o.optional(part.name, "Values by the name of a "+part.what+".", func(o *object) {
 			for _, name := range o.names("NAME") {
 				v := rollout.Value{Key: part.key(name)}
 				o.text(name, &v.Equal).required("text").notEmpty("an empty text", "a value").doc("The exact value.")
-				if *m = append(*m, v); !validKeyName(name) {
+				if *m = append(*m, v); part.name != "claim" && !validKeyName(name) {
 					o.rejectName(name, "name "+federation.Quote(name), keyNameRule)
+				} else if !validClaimName(name) {
+					o.rejectName(name, "name "+federation.Quote(name), claimNameRule)
 				}
 			}
 		})
 	}
-	const allowed = "1 to 8 values under header, cookie and query"
-	if o.rejectName("claim", noClaims, allowed); o.node != nil && (len(o.order) == 0 || len(*m) > maxUserKeys) {
-		o.reject(fmt.Sprint(len(*m), " values"), allowed)
+	if o.node != nil && (len(o.order) == 0 || len(*m) > maxUserKeys) {
+		o.reject(fmt.Sprint(len(*m), " values"), "1 to 8 values under header, cookie, query and claim")
 	}
 }
 

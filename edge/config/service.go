@@ -121,15 +121,15 @@ func decodeHashKey(h *policy.HashKey, o *object) {
 	o.text("cookie", &h.Cookie).doc("Name of a cookie.")
 	o.text("query", &h.Query).doc("Name of a query parameter.")
 	o.flag("client_ip", &h.ClientIP).doc("The client's IP address.")
-	o.planned("claim")
-	for _, name := range []string{h.Header, h.Cookie, h.Query} {
+	o.text("claim", &h.Claim).doc("Name of a claim, such as sub; only routes with auth have claims.")
+	for _, name := range []string{h.Header, h.Cookie, h.Query, h.Claim} {
 		if !printableASCII(name, 128) {
 			o.reject("name "+federation.Quote(name), "a name of at most 128 printable ASCII bytes")
 		}
 	}
-	set := slices.DeleteFunc([]bool{h.Header != "", h.Cookie != "", h.Query != "", h.ClientIP}, func(set bool) bool { return !set })
+	set := slices.DeleteFunc([]bool{h.Header != "", h.Cookie != "", h.Query != "", h.Claim != "", h.ClientIP}, func(set bool) bool { return !set })
 	if len(set) != 1 || len(o.order) != 1 {
-		o.reject(fmt.Sprint(len(set), " keys"), "one of header, cookie, query (with a name) and client_ip (true)")
+		o.reject(fmt.Sprint(len(set), " keys"), "one of header, cookie, query, claim (with a name) and client_ip (true)")
 	}
 }
 

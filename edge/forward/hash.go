@@ -19,7 +19,7 @@ func (r *Request) hashKey() {
 		keys = s.plan.policy.Hash
 	}
 	for _, key := range keys {
-		if value := key.Value(&r.x.Request, r.Client); value != "" {
+		if value := key.Value(&r.x.Request, r.Client, r.Identity); value != "" {
 			s.hash, s.hashed = balance.HashKey(value), true
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/identity"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -46,7 +47,9 @@ type Input struct {
 	Route  *Route // from a [Config] that was set
 	Tag    route.RequestTag
 	Client string // the client's IP address
-	GRPC   bool   // by the request's Content-Type
+	// Identity has the claims for hash keys. It may be nil.
+	Identity *identity.Identity
+	GRPC     bool // by the request's Content-Type
 	// AutoHost sends each attempt with the endpoint's address as its host, like Envoy's
 	// auto_host_rewrite.
 	AutoHost bool

@@ -26,6 +26,7 @@ type activeRequest struct {
 	match   route.Input
 	tags    int  // the number of release tags in the header
 	missed  bool // the route is protected and covers the request, but does not match it
+	cookie  bool // the header may have a tester's cookie
 	explain bool // the client has asked for x-gray-decision
 
 	reply     *filter.LocalReply // nil if the response is an endpoint's
@@ -69,7 +70,7 @@ func (r *activeRequest) end() {
 	r.forward.Reset()
 	r.lane.Reset()
 	r.routing, r.route, r.match = nil, nil, route.Input{Header: r.match.Header}
-	r.tags, r.missed, r.explain, r.reply, r.reason = 0, false, false, nil, forward.OK
+	r.tags, r.missed, r.cookie, r.explain, r.reply, r.reason = 0, false, false, false, nil, forward.OK
 	r.replyBody.Set(nil)
 }
 

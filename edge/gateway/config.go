@@ -54,6 +54,7 @@ type compiledRoute struct {
 	explain bool
 	// identityHeaders are removed from requests; see [filter.IdentityFilter].
 	identityHeaders []string
+	workspace       string
 	forward         forward.Route
 	methods         []string
 }
@@ -109,8 +110,9 @@ func (g *Gateway) SetConfig(c Config) error {
 	return nil
 }
 
-// addLanes gives each route the service that counts its dropped tags.
+// addLanes gives each route the service that counts its dropped tags, and puts the releases' rules into effect.
 func (g *Gateway) addLanes(r *routing) {
+	g.opts.Lanes.SetAccess(r.releases, g.opts.TagKeys)
 	names := make(map[string]bool)
 	for i := range r.routes {
 		names[r.routes[i].forward.Service] = true
@@ -129,7 +131,7 @@ func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err
 	for i := range c.Routes {
 		r, compiled := &c.Routes[i], &next.routes[i]
 		next.filters[i], protects = r.Filters, protects || r.Protected
-		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, methods: r.Methods,
+		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, methods: r.Methods, workspace: r.Workspace,
 			forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding}}
 		if n, found := finder.find(r.ID); found {
 			before := &old.routes[n]

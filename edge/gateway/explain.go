@@ -37,6 +37,8 @@ type Explanation struct {
 	NearMisses      []route.NearMiss // routes that almost match, nearest first
 	Tag             route.RequestTag
 	Release, Subset string
+	// RefusedTag is a release whose name was removed from the tag, and RefusedTagReason says why.
+	RefusedTag, RefusedTagReason string
 	forward.Explanation
 }
 
@@ -66,6 +68,7 @@ func (g *Gateway) Explain(q Query) (e Explanation) {
 		r.reply = r.replyFor(reason)
 	}
 	e.Path, e.Release, e.Subset, e.Reason = r.Path, r.Release, r.forward.Subset(), r.routingReason()
+	e.RefusedTag, e.RefusedTagReason = r.lane.Refused()
 	if r.route != nil {
 		e.Route, e.Service, e.Tag = r.route.forward.ID, r.route.forward.Service, r.Tag
 	}

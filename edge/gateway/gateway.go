@@ -21,6 +21,7 @@ import (
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/observe"
+	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/federation/guard"
 )
 
@@ -29,6 +30,8 @@ type Options struct {
 	Forwarder *forward.Forwarder
 	// Lanes puts users into the cohorts of releases. Defaults to an assigner without releases.
 	Lanes *lane.Assigner
+	// TagKeys sign and verify release tags. Without them no signature is valid.
+	TagKeys *releasetag.Keys
 	// Host is what filters get of the edge. The caller runs it. Defaults to one that never runs.
 	Host *filter.Host
 	// Edge and Zone are this edge's id and zone, for header values.
@@ -74,6 +77,7 @@ func New(o Options) (*Gateway, error) {
 	if o.Host == nil {
 		o.Host = filter.NewHost(filter.HostOptions{Log: o.Log})
 	}
+	o.TagKeys = cmp.Or(o.TagKeys, new(releasetag.Keys))
 	if o.Lanes == nil {
 		o.Lanes = lane.New()
 	}
@@ -132,6 +136,7 @@ func (r *activeRequest) decide() *filter.LocalReply {
 	if r.missed {
 		return r.replyForMissed()
 	}
+	r.lane.Workspace, r.forward.Identity = r.route.workspace, r.Identity
 	r.g.opts.Lanes.Assign(&r.Request, &r.lane, r.route.service, r.trustsTags())
 	r.forward.Tag, r.forward.Client, r.forward.Waited = r.Tag, r.Client, r.Waited()
 	if reply := r.replyFor(r.forward.Decide()); reply != nil {

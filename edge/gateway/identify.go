@@ -8,6 +8,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/grpcwire"
+	"github.com/grayfed/grayfed/edge/releasetag"
 )
 
 // identify reads the header fields that the gateway itself acts on. The request keeps a
@@ -28,6 +29,8 @@ func (r *activeRequest) identify() {
 			}
 		case exchange.FieldBaggage:
 			r.lane.HasBaggage = true
+		case exchange.FieldCookie:
+			r.cookie = r.cookie || strings.Contains(field.Value, releasetag.Parameter+"=")
 		case exchange.FieldTraceparent:
 			r.lane.Traceparent = field.Value
 		case exchange.FieldXGrayExplain:

@@ -19,6 +19,11 @@ func (r *activeRequest) matchRoute() *filter.LocalReply {
 		return replyPath
 	}
 	r.Path, request.Path, request.Query = path, path, exchange.EscapeNonASCII(request.Query)
+	if request.Query != "" { // a link comes before routes, so that it works in front of a login
+		if reply := r.g.opts.Lanes.OpenLink(&r.Request); reply != nil {
+			return reply
+		}
+	}
 	in.Host, _ = exchange.SplitAuthority(request.Authority)
 	in.Path, in.Query = path, request.Query
 	// A preflight belongs to the route of the request that it announces.
@@ -82,8 +87,11 @@ func (r *activeRequest) setRoute(index int) {
 
 // acceptTag checks the request's release tags. A tag that the route does not accept is
 // removed. Any other is forwarded, so that the lane continues behind a service that the
-// release does not cover.
+// release does not cover. The releases' own rules apply after the filters, which find the claims.
 func (r *activeRequest) acceptTag() *filter.LocalReply {
+	if r.cookie {
+		r.lane.TakeCookie(&r.Request)
+	}
 	if r.tags == 0 {
 		return nil
 	}

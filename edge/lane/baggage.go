@@ -109,10 +109,14 @@ func parseHex(text string) (n uint64) {
 // writeBaggage replaces the edges' members, and keeps all others. With a nil service it only removes
 // them. They come first, because receivers drop members from the end of a long list.
 func writeBaggage(r *filter.Request, s *Request, to *Service) {
+	var tag string
+	if to != nil {
+		tag = s.signedTag(r, true)
+	}
 	start, b := len(r.Text), r.Text
 	if to != nil {
 		b = append(b, memberRelease+"="...)
-		for rest, more := r.Tag.Value, true; more; {
+		for rest, more := tag, true; more; {
 			var name string
 			name, rest, more = strings.Cut(rest, ",")
 			if b = append(b, codec.TrimSpace(name)...); more {

@@ -7,6 +7,7 @@ import (
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward/policy"
+	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/rollout"
 )
 
@@ -14,6 +15,7 @@ import (
 type cohort struct {
 	rollout.Cohort
 	*rollout.Users
+	release    *federation.Release
 	name       string
 	attributes string // of Set-Cookie
 }
@@ -24,7 +26,7 @@ func newCohort(r Release) cohort {
 		users.StickyBy = append(slices.Clip(users.StickyBy), rollout.UserKey{Cookie: rollout.VisitorCookie})
 	}
 	return cohort{
-		Cohort: rollout.NewCohort(r.Spec.Name, r.Percent), Users: &users, name: r.Spec.Name,
+		Cohort: rollout.NewCohort(r.Spec.Name, r.Percent), Users: &users, release: r.Spec.Release, name: r.Spec.Name,
 		attributes: "; Path=/; HttpOnly; SameSite=Lax; Max-Age=" + strconv.Itoa(int(users.CookieMaxAge.Seconds())),
 	}
 }
@@ -40,12 +42,13 @@ const (
 
 func valueOf(r *filter.Request, key rollout.UserKey) string {
 	k := policy.HashKey(key)
-	return k.Value(&r.Request, r.Client)
+	return k.Value(&r.Request, r.Client, r.Identity)
 }
 
-func matches(r *filter.Request, m rollout.Match) bool {
+func matches(r *filter.Request, m rollout.Match, believesClaims bool) bool {
 	for i := range m {
-		if valueOf(r, m[i].Key) == m[i].Equal {
+		claim := m[i].Key.Claim
+		if claim == "" && valueOf(r, m[i].Key) == m[i].Equal || claim != "" && believesClaims && r.Identity.Has(claim, m[i].Equal) {
 			return true
 		}
 	}
@@ -66,9 +69,9 @@ func (c *cohort) user(r *filter.Request, inner bool) uint64 {
 func (c *cohort) side(r *filter.Request, s *Request) (side, uint64) {
 	user := c.user(r, s.inner)
 	switch {
-	case matches(r, c.Never):
+	case matches(r, c.Never, true):
 		return excluded, user
-	case matches(r, c.Always):
+	case matches(r, c.Always, vouches(c.release, s.Workspace)):
 		return canary, user
 	case user == 0 && (c.CookieMaxAge == 0 || s.inner):
 		return excluded, 0

@@ -1,8 +1,9 @@
 // Package lane keeps a request in the same releases on its whole way through the services.
 //
 // The first edge puts the user into the cohorts of the running releases. The result travels as
-// x-release-tag and in W3C baggage, and later edges follow it. The package also counts the requests
-// for the analysis, and finds the services that drop the tag. Begin reading at [Assigner.Assign].
+// x-release-tag and in W3C baggage, and later edges follow it. The package also decides who may use a
+// tag, counts the requests for the analysis, and finds the services that drop the tag. Begin reading at
+// [Assigner.Assign].
 package lane
 
 import (
@@ -14,6 +15,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation/rollout"
 )
@@ -29,6 +31,7 @@ type Release struct {
 type Assigner struct {
 	epoch   time.Time
 	running atomic.Pointer[running] // nil if no release has a cohort
+	gates   atomic.Pointer[gates]
 
 	servicesMu sync.Mutex // orders changes of services
 	services   atomic.Pointer[map[string]*Service]
@@ -52,6 +55,7 @@ type measured struct {
 // New returns an assigner without releases and services.
 func New() *Assigner {
 	a := &Assigner{epoch: time.Now()}
+	a.gates.Store(new(gates))
 	a.services.Store(&map[string]*Service{})
 	a.addresses.Store(&map[string]string{})
 	return a
@@ -78,6 +82,13 @@ type Request struct {
 	// The caller sets these from the header as it arrived.
 	ReceivedID, Traceparent string
 	HasBaggage              bool
+	// Workspace is that of the route, whose authenticators have made the request's identity.
+	Workspace string
+
+	cookie    releasetag.Tag
+	verdicts  []verdict
+	refusedBy *gate
+	refusal   refusal
 
 	user uint64 // for the measured release; see rollout.Request
 	// identity combines the user's keys of all releases, for later hops. One coarse key must not make all users one.
@@ -95,29 +106,24 @@ func (s *Request) Reset() {
 	for _, c := range s.calls {
 		c.end()
 	}
-	*s = Request{}
+	clear(s.verdicts)
+	*s = Request{verdicts: s.verdicts[:0]}
 }
 
 // Assign sets the request's tag, and the header fields that carry it to the service. An accepted tag
-// is a decision that was taken before, and stays. trusts is whether the route accepts tags from this
-// client. Assign does not allocate.
+// is a decision that was taken before, and stays, except for the names of releases that refuse the
+// request. trusts is whether the route accepts unsigned tags from this client. Assign does not allocate.
 func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts bool) {
 	now := a.running.Load()
-	if now == nil && r.Tag.Value == "" && !s.HasBaggage && s.ReceivedID == "" && s.Traceparent == "" {
+	if now == nil && r.Tag.Value == "" && !s.HasBaggage && s.ReceivedID == "" && s.Traceparent == "" && s.cookie.Release == "" {
 		return
 	}
 	var carried baggage
 	if s.HasBaggage {
 		carried = readBaggage(r)
 	}
-	isBlamed := false
-	switch {
-	case r.Tag.Accepted:
-	case trusts && carried.tag != "":
-		r.Tag = route.RequestTag{Value: carried.tag, Accepted: true}
-		r.Request.Header.Set(exchange.FieldXReleaseTag, carried.tag)
-		a.service(carried.service).count(r, restored)
-	default:
+	isChanged, isBlamed := a.accept(r, s, carried, trusts), false
+	if !r.Tag.Accepted {
 		var dropper *Service
 		dropper, s.inner = a.caller(r, s)
 		dropper.count(r, lost)
@@ -128,12 +134,38 @@ func (a *Assigner) Assign(r *filter.Request, s *Request, to *Service, trusts boo
 	} else if now != nil {
 		a.decide(r, s, now, to, isBlamed)
 	}
-	if r.Tag.Accepted {
+	if r.Tag.Refused = s.refusedBy != nil; r.Tag.Accepted {
+		if isChanged || r.Tag.Assigned {
+			r.Request.Header.Set(exchange.FieldXReleaseTag, s.signedTag(r, false))
+		}
 		writeBaggage(r, s, to)
 		a.noteCall(r, s, to, !carried.isPresent)
 	} else if carried.isPresent {
 		writeBaggage(r, s, nil)
 	}
+}
+
+// accept makes the tag from what the request has brought: its header, or else its baggage, and its cookie.
+// It reports whether the header must be written again.
+func (a *Assigner) accept(r *filter.Request, s *Request, carried baggage, trusts bool) (isChanged bool) {
+	o := offer{header: r.Tag.Value, baggage: carried.tag, cookie: s.cookie, trusts: trusts || r.Tag.Accepted}
+	var names string
+	if gates := a.gates.Load(); gates.needsCheck(&o) {
+		if names = gates.admit(r, s, &o); names == "" && o.trusts {
+			r.Tag = route.RequestTag{}
+			r.Request.Header.Del(exchange.FieldXReleaseTag)
+		}
+	} else if trusts && !r.Tag.Accepted {
+		names = carried.tag
+	}
+	if names == "" {
+		return false
+	}
+	if o.header == "" && carried.tag != "" {
+		a.service(carried.service).count(r, restored)
+	}
+	r.Tag = route.RequestTag{Value: names, Accepted: true, Admitted: s.admittedNames(r)}
+	return true
 }
 
 // follow finds the user of a request with a tag, and the meter that counts it. Only services and trusted
@@ -171,6 +203,9 @@ func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Servi
 		}
 		if side == canary {
 			r.Text = append(append(r.Text, c.name...), ',')
+			if g := a.gates.Load().byName[c.name]; g != nil && g.Access != nil {
+				s.verdicts = append(s.verdicts, g.sign(r))
+			}
 		}
 	}
 	// With a user's key the lane goes on without a tag. The address may also be a proxy's.
@@ -181,7 +216,6 @@ func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Servi
 	if len(r.Text) > start {
 		r.Tag.Value = exchange.View(r.Text[start : len(r.Text)-1])
 	}
-	r.Request.Header.Set(exchange.FieldXReleaseTag, r.Tag.Value)
 }
 
 // Measured reports whether [Request.Observe] will count the request.

@@ -47,6 +47,8 @@ func (e *encoder) encode(out []byte, r *Record) []byte {
 	if e.query {
 		l = l.optional("query", r.Query)
 	}
+	l = l.optional("refused_tag", r.RefusedTag)
+	l = l.optional("refused_tag_reason", r.RefusedTagReason)
 	l = l.optional("through_edge", r.Through)
 	l = l.optional("from_edge", r.From)
 	l = l.optional("grpc_status", r.GRPCStatus)

@@ -19,6 +19,7 @@ import (
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
 	"github.com/grayfed/grayfed/edge/lane"
+	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/rollout"
 	"github.com/grayfed/grayfed/federation/wait"
@@ -50,6 +51,7 @@ type Options struct {
 	Federation Federation
 	Catalog    *federation.Catalog
 	Lanes      *lane.Assigner
+	TagKeys    *releasetag.Keys
 	// Tentative reports whether the edge runs documents that may still be reverted, as in a trial.
 	Tentative func() bool
 	// Route puts closures and promotions into effect. services have the resulting baselines.

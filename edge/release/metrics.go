@@ -4,8 +4,8 @@ import "github.com/prometheus/client_golang/prometheus"
 
 // metrics reads the manager at each scrape.
 type metrics struct {
-	manager                               *Manager
-	phase, percent, odds, confirmed, tags *prometheus.Desc
+	manager                                        *Manager
+	phase, percent, odds, confirmed, tags, refused *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*metrics)(nil)
@@ -22,12 +22,13 @@ func newMetrics(m *Manager) *metrics {
 		confirmed: desc("grayfed_release_confirmed", "1 if etcd has the state of a release that this edge routes by.", "release"),
 		tags: desc("grayfed_release_tags_dropped_total",
 			"Calls of a service without the release tag that it had received. Their lane was lost, or restored from baggage.", "service", "outcome"),
+		refused: desc("grayfed_release_tags_refused_total", "Tags and links that a release has refused.", "release", "reason"),
 	}
 }
 
 // Describe implements [prometheus.Collector].
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{m.phase, m.percent, m.odds, m.confirmed, m.tags} {
+	for _, desc := range []*prometheus.Desc{m.phase, m.percent, m.odds, m.confirmed, m.tags, m.refused} {
 		out <- desc
 	}
 }
@@ -52,6 +53,9 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 			}
 		}
 	}
+	m.manager.opts.Lanes.Refusals(func(release, reason string, count uint64) {
+		out <- prometheus.MustNewConstMetric(m.refused, prometheus.CounterValue, float64(count), release, reason)
+	})
 	for _, loss := range m.manager.opts.Lanes.Losses() {
 		out <- prometheus.MustNewConstMetric(m.tags, prometheus.CounterValue, float64(loss.Lost), loss.Service, "lost")
 		out <- prometheus.MustNewConstMetric(m.tags, prometheus.CounterValue, float64(loss.Restored), loss.Service, "restored")

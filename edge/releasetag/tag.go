@@ -38,6 +38,9 @@ const (
 	tailLength   = expiryDigits + 1 + macDigits
 )
 
+// MinSignatureLength is the length of the shortest signature.
+const MinSignatureLength = len(kindDecision) + tailLength
+
 // IsSignature reports whether an element of a tag is a signature and not a name. It verifies nothing.
 func IsSignature(element string) bool {
 	kind := element[:max(0, len(element)-tailLength)]

@@ -75,13 +75,15 @@ const (
 	// ReasonReleaseChanged: the release is about to begin again with other instances, so the baseline
 	// answers.
 	ReasonReleaseChanged
+	// ReasonTagRefused: the release does not allow this client to use its tag, so the baseline answers.
+	ReasonTagRefused
 	reasonCount = iota
 )
 
 var reasonNames = [reasonCount]string{
 	"unknown", "untagged", "in-release", "not-in-release", "unknown-tag", "release-paused", "tag-not-trusted",
 	"no-canary-usable", "no-baseline-usable", "no-instance", "panic", "from-peer",
-	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready", "release-changed",
+	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready", "release-changed", "tag-refused",
 }
 
 // String returns the name used in logs, metrics and the API.
@@ -125,6 +127,21 @@ type RequestTag struct {
 	Accepted bool
 	// Assigned is true if this edge has put the user into these releases.
 	Assigned bool
+	// Refused is true if the name of a release was removed from Value.
+	Refused bool
+	// Admitted lists the releases in Value whose [federation.Access] the request has passed. Any other
+	// release with a rule refuses it. That matters if a release appears while the request waits.
+	Admitted string
+}
+
+func (t *RequestTag) isAdmitted(release string) bool {
+	for rest, more := t.Admitted, true; more; {
+		var name string
+		if name, rest, more = nextName(rest); name == release {
+			return true
+		}
+	}
+	return t.Assigned
 }
 
 // Decision is the lane, or the lanes, of one request.
@@ -144,7 +161,7 @@ type Decision struct {
 // Decide finds the lane of a request: that of the first release in the tag that covers the service
 // and takes the request. It does not allocate.
 func (p *Plan) Decide(tag RequestTag) Decision {
-	if tag.Value == "" {
+	if tag.Value == "" && !tag.Refused {
 		return Decision{Lane: p.baseline, Reason: ReasonUntagged}
 	}
 	var d Decision
@@ -158,6 +175,8 @@ func (p *Plan) Decide(tag RequestTag) Decision {
 	switch first, _, _ := nextName(tag.Value); {
 	case d.Lane != nil:
 		return d
+	case tag.Refused:
+		return Decision{Lane: p.baseline, Reason: ReasonTagRefused}
 	case first == Baseline:
 		return Decision{Lane: p.baseline, Reason: ReasonNotInCohort}
 	case tag.Assigned || p.known(first):
@@ -177,6 +196,8 @@ func (p *Plan) decideFor(c coveredRelease, tag RequestTag) Decision {
 		d.Reason = ReasonReleasePaused
 	case !tag.Accepted:
 		d.Reason = ReasonTagNotTrusted
+	case c.release.Access != nil && !tag.isAdmitted(c.release.Name):
+		d.Reason = ReasonTagRefused
 	case c.closure == federation.ReleaseNotReady && permissive:
 		d.Reason = ReasonReleaseNotReady
 	case c.closure == federation.ReleaseNotReady:

@@ -55,6 +55,7 @@ const VisitorCookie = "grayfed-user"
 type UserKey struct {
 	Header, Cookie, Query string
 	ClientIP              bool
+	Claim                 string `json:",omitzero"`
 }
 
 // Match selects the requests that have any of its values.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/identity"
 )
 
 // HashKey names the part of a request that is hashed. Exactly one field is set.
@@ -15,11 +16,14 @@ type HashKey struct {
 	Cookie   string `json:"cookie,omitempty"`
 	Query    string `json:"query,omitempty"`
 	ClientIP bool   `json:"client_ip,omitempty"`
+	Claim    string `json:"claim,omitempty"`
 }
 
-// Value returns the key's first value in a request, or "" if there is none.
-func (k *HashKey) Value(r *exchange.Request, clientIP string) string {
+// Value returns the key's first value in a request, or "" if there is none. who may be nil.
+func (k *HashKey) Value(r *exchange.Request, clientIP string, who *identity.Identity) string {
 	switch {
+	case k.Claim != "":
+		return who.Claim(k.Claim)
 	case k.Header != "":
 		value, _ := r.Header.GetName(k.Header)
 		return value
