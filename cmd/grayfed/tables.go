@@ -228,10 +228,10 @@ func routesTable(list *api.Routes) string {
 		}
 		methods := cmp.Or(strings.Join(r.Methods, ","), "any")
 		rows = append(rows, []string{
-			r.ID, strconv.Itoa(r.Priority), r.Host, r.Path, methods, matches(r.Headers, r.Query), r.Service, r.Tags, limit,
+			r.ID, strconv.Itoa(r.Priority), r.Host, r.Path, methods, matches(r.Headers, r.Query), r.Service, r.Tags, r.Auth, limit,
 		})
 	}
-	head := []string{"ROUTE", "PRIORITY", "HOST", "PATH", "METHODS", "MATCHES", "SERVICE", "TAGS", "RATE LIMIT"}
+	head := []string{"ROUTE", "PRIORITY", "HOST", "PATH", "METHODS", "MATCHES", "SERVICE", "TAGS", "AUTH", "RATE LIMIT"}
 	return formatTable(head, rows, "no route is declared")
 }
 

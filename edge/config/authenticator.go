@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/auth"
 	"github.com/grayfed/grayfed/edge/filter/auth/apikey"
@@ -81,6 +83,7 @@ const public = "public"
 // readAuth reads a route's key auth: a mapping, the name of one authenticator, or "public".
 func (b *setBuilder) readAuth(doc *draft) {
 	const meaning = "Who may use the route: a mapping, the name of one Authenticator, or public, which silences the warning about a route below a protected one."
+	const allowed = "the name of an Authenticator, public, or a mapping such as { any: [a, b] }"
 	o, r := doc.spec, doc.route
 	var options auth.Options
 	var names []*key
@@ -94,9 +97,11 @@ func (b *setBuilder) readAuth(doc *draft) {
 	}
 	if o.hasForm("auth", false) {
 		var name string
-		k := o.text("auth", &name).otherwise("no credentials are needed")
+		k := read(o, "auth", &name, form{is: aText}, func(k *key, _ form) (string, bool) {
+			return k.node.Value, k.expect(k.node.Kind == yaml.ScalarNode, allowed)
+		}).otherwise("no credentials are needed")
 		if r.Public = name == public; o.entries["auth"] != nil && k.node == nil {
-			o.rejectName("auth", "auth without a value", "a mapping, the name of an Authenticator, or public")
+			o.rejectName("auth", "auth without a value", allowed)
 		} else if k.accepted() && !r.Public {
 			options.Any, names = []string{name}, []*key{k}
 		}

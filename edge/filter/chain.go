@@ -56,13 +56,13 @@ func OfType[T any](filters []Filter) (found []T) {
 }
 
 // IdentityHeaders returns those of the chain's [IdentityFilter].
-func (c *Chain) IdentityHeaders() []string {
+func (c *Chain) IdentityHeaders() (sets, reads []string) {
 	for i := 0; c != nil && i < len(c.filters); i++ {
 		if f, ok := c.filters[i].(IdentityFilter); ok {
 			return f.IdentityHeaders()
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // AnswersPreflights reports whether the chain has a [PreflightFilter].

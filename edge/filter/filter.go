@@ -57,9 +57,10 @@ type PreflightFilter interface {
 
 // IdentityFilter is a filter that tells the upstream who the client is.
 type IdentityFilter interface {
-	// IdentityHeaders returns the headers that it may set. The gateway removes them from clients'
-	// requests before any filter runs, on all routes of the workspace to the same service.
-	IdentityHeaders() []string
+	// IdentityHeaders returns the headers that it may set, and those in which it reads credentials. The gateway
+	// removes the first kind from clients' requests before any filter runs, on all routes of the workspace to the
+	// same service. It spares a route's own headers of the second kind.
+	IdentityHeaders() (sets, reads []string)
 }
 
 // LocalReply is a response from the edge itself. It is never modified, so a filter can

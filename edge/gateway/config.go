@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward"
 	"github.com/grayfed/grayfed/edge/forward/policy"
@@ -174,7 +175,8 @@ func (r *routing) addIdentityHeaders(routes []Route) {
 	type destination struct{ workspace, service string }
 	headers := make(map[destination][]string)
 	for i := range routes {
-		for _, name := range r.routes[i].filters.IdentityHeaders() {
+		sets, _ := r.routes[i].filters.IdentityHeaders()
+		for _, name := range sets {
 			// Lookalike takes only "-" as the separator.
 			to, name := destination{routes[i].Workspace, routes[i].Service}, strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name))
 			if !slices.Contains(headers[to], name) {
@@ -183,7 +185,14 @@ func (r *routing) addIdentityHeaders(routes []Route) {
 		}
 	}
 	for i := 0; len(headers) > 0 && i < len(routes); i++ {
-		r.routes[i].identityHeaders = headers[destination{routes[i].Workspace, routes[i].Service}]
+		names := headers[destination{routes[i].Workspace, routes[i].Service}]
+		_, reads := r.routes[i].filters.IdentityHeaders()
+		for _, read := range reads {
+			if n := slices.IndexFunc(names, func(name string) bool { return exchange.Lookalike(name, read) }); n >= 0 {
+				names = slices.Concat(names[:n], names[n+1:])
+			}
+		}
+		r.routes[i].identityHeaders = names
 	}
 }
 

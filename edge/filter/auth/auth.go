@@ -19,16 +19,17 @@ import (
 // guard is the compiled [Options] of one route. It is immutable.
 type guard struct {
 	Options
-	route           string
-	methods         []routeMethod
-	identityHeaders []string
-	expression      cel.Program // nil if there is none
-	log             *slog.Logger
+	route                              string
+	methods                            []routeMethod
+	identityHeaders, credentialHeaders []string
+	expression                         cel.Program // nil if there is none
+	log                                *slog.Logger
 }
 
 type routeMethod struct {
 	*sharedMethod
-	headers []claimHeader
+	headers    []claimHeader
+	isReplaced bool // a claim takes the place of its credentials
 }
 
 var _ interface {
@@ -54,7 +55,9 @@ func (g *guard) Shared() (shared []any) {
 }
 
 // IdentityHeaders implements [filter.IdentityFilter].
-func (g *guard) IdentityHeaders() []string { return g.identityHeaders }
+func (g *guard) IdentityHeaders() (sets, reads []string) {
+	return g.identityHeaders, g.credentialHeaders
+}
 
 // Request implements [filter.Filter].
 func (g *guard) Request(r *filter.Request) *filter.LocalReply {
@@ -145,7 +148,7 @@ func (g *guard) Decided(r *filter.Request) *filter.LocalReply {
 		if m.forwarding != nil {
 			m.forwarding.Forward(r, accepted)
 		}
-		if !accepted && m.CredentialHeader != "" && !g.hasChecked(s, m.CredentialHeader) {
+		if m.isReplaced || !accepted && m.CredentialHeader != "" && !g.hasChecked(s, m.CredentialHeader) {
 			r.Request.Header.DelLike(m.CredentialHeader)
 		}
 	}

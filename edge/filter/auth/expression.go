@@ -110,6 +110,9 @@ func compileExpression(text string) (cel.Program, error) {
 	if issues.Err() != nil {
 		first := issues.Errors()[0]
 		message, _, _ := strings.Cut(first.Message, " (in container")
+		if message == "undeclared reference to 'request'" {
+			message = "an unknown part of request"
+		}
 		return nil, wrong(fmt.Sprintf("%.200s at %d:%d of the expression", strings.ReplaceAll(message, "\n", " "), first.Location.Line(), first.Location.Column()+1))
 	}
 	if result := ast.OutputType(); !result.IsExactType(cel.BoolType) && !result.IsExactType(cel.DynType) {

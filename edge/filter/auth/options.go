@@ -94,15 +94,19 @@ func (o Options) Compile(route filter.Route, _ []filter.Filter) (filter.Filter, 
 		if err = cmp.Or(err, wrong); err != nil {
 			return nil, err
 		}
-		g.methods = append(g.methods, routeMethod{method, headers})
+		g.methods = append(g.methods, routeMethod{sharedMethod: method, headers: headers})
 		// The defaults too: a service may believe them even if this authenticator does not set them.
 		g.identityHeaders = slices.AppendSeq(append(g.identityHeaders, method.UpstreamHeaders...), maps.Values(DefaultClaimsToHeaders()))
 		for _, h := range headers {
 			g.identityHeaders = append(g.identityHeaders, h.header)
 		}
 	}
-	for _, m := range g.methods { // the method must see it; it is replaced or removed afterwards
-		g.identityHeaders = slices.DeleteFunc(g.identityHeaders, func(h string) bool { return exchange.Lookalike(h, m.CredentialHeader) })
+	for i, m := range g.methods {
+		g.credentialHeaders = append(g.credentialHeaders, m.CredentialHeader)
+		for _, other := range g.methods {
+			g.methods[i].isReplaced = g.methods[i].isReplaced ||
+				slices.ContainsFunc(other.headers, func(h claimHeader) bool { return exchange.Lookalike(h.header, m.CredentialHeader) })
+		}
 	}
 	return g, nil
 }
