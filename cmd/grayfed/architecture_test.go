@@ -150,7 +150,7 @@ func TestArchitecture(t *testing.T) {
 
 func permitted(name string, allowed []string, imported string) bool {
 	if own, ours := strings.CutPrefix(imported, module+"/"); ours {
-		if strings.HasSuffix(own, "test") {
+		if strings.HasSuffix(own, "test") && !strings.HasSuffix(name, "test") {
 			return false // what tests run on is no part of the program
 		}
 		return slices.Contains(allowed, own) || slices.Contains(allowed, path.Dir(own)+"/*")
