@@ -174,7 +174,7 @@ func (v *Verifier) checkSignature(h *header, input, signature []byte) (*key, err
 		switch {
 		case !h.selects(k):
 		case k.pinned(v.options.Algorithms) != h.algorithm:
-			if attempts == 0 && (h.keyID == k.id || h.keyID == "") {
+			if attempts == 0 {
 				reason = ErrKeyAlgorithm
 			}
 		case attempts == maxAttempts:
