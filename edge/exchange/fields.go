@@ -100,7 +100,12 @@ func (f *Fields) DelName(name string) {
 
 // DelLike removes every field whose name is a [Lookalike] of name.
 func (f *Fields) DelLike(name string) {
-	f.list = slices.DeleteFunc(f.list, func(field Field) bool { return Lookalike(name, field.Name) })
+	for i := range f.list { // usually there is none, and this search copies no field
+		if other := f.list[i].Name; len(other) == len(name) && Lookalike(name, other) {
+			f.list = slices.DeleteFunc(f.list, func(field Field) bool { return Lookalike(name, field.Name) })
+			return
+		}
+	}
 }
 
 func (f *Fields) removeAfter(from int, id FieldID) {
