@@ -8,6 +8,7 @@ package identity
 import (
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"unsafe"
@@ -15,6 +16,11 @@ import (
 
 // Identity is a JSON object of claims. It is immutable, so many requests can share it.
 type Identity struct {
+	// subject and scope are those claims if they are strings. Nearly every request reads them, and with
+	// many users each look into nodes or text would miss the processor's cache.
+	subject, scope string
+	near           [96]byte // holds their bytes if they fit
+
 	text  string      // the JSON, followed by the values of its strings that have escapes
 	nodes []node      // all values, in the order of the text
 	parts []*Identity // see Join
@@ -43,6 +49,15 @@ func (i *Identity) Member(name string) Value {
 	return Value{of: i}.member(name)
 }
 
+// Members yields the name and the value of each claim. It does not look into joined identities.
+func (i *Identity) Members() iter.Seq2[string, Value] {
+	return func(yield func(string, Value) bool) {
+		for n := 1; i != nil && n < len(i.nodes) && yield(i.read(i.nodes[n].name), Value{i, n}); {
+			n = int(i.nodes[n].next)
+		}
+	}
+}
+
 // Find returns the claim at a path. A claim that is null counts as absent.
 func (i *Identity) Find(path string) Value {
 	if i == nil {
@@ -64,7 +79,12 @@ func (i *Identity) Find(path string) Value {
 
 // Claim returns the value of a string, or the JSON of any other value. It returns "" if the claim
 // is absent or null.
-func (i *Identity) Claim(path string) string { return i.Find(path).Text() }
+func (i *Identity) Claim(path string) string {
+	if path == "sub" && i != nil && i.subject != "" {
+		return i.subject
+	}
+	return i.Find(path).Text()
+}
 
 // Has reports whether a claim is value, or is an array with that item.
 func (i *Identity) Has(path, value string) bool {
@@ -79,6 +99,10 @@ func (i *Identity) Has(path, value string) bool {
 // Values calls yield for each item of an array, or once for any other claim that is present,
 // until yield returns false. The values are those that Claim would return.
 func (i *Identity) Values(path string, yield func(string) bool) {
+	if path == "sub" && i != nil && i.subject != "" {
+		yield(i.subject)
+		return
+	}
 	claim := i.Find(path)
 	if claim.Text() == "" {
 		return
@@ -93,18 +117,30 @@ func (i *Identity) Values(path string, yield func(string) bool) {
 // Scopes calls yield for each scope until it returns false. Scopes are in the claim "scope"
 // (RFC 8693), or else in "scp", as an array or separated by spaces.
 func (i *Identity) Scopes(yield func(string) bool) {
+	if i != nil && i.scope != "" {
+		words(i.scope, yield)
+		return
+	}
 	claim := i.Find("scope")
 	if claim.Text() == "" {
 		claim = i.Find("scp")
 	}
 	for item := range claim.Items() {
-		for rest := item.Text(); rest != ""; {
-			var scope string
-			if scope, rest, _ = strings.Cut(rest, " "); scope != "" && !yield(scope) {
-				return
-			}
+		if !words(item.Text(), yield) {
+			return
 		}
 	}
+}
+
+// words calls yield for each word between spaces, and reports whether it has reached the end.
+func words(rest string, yield func(string) bool) bool {
+	for rest != "" {
+		var word string
+		if word, rest, _ = strings.Cut(rest, " "); word != "" && !yield(word) {
+			return false
+		}
+	}
+	return true
 }
 
 // Map returns a new map of all claims, with the types of encoding/json.

@@ -94,6 +94,16 @@ func TestClaims(t *testing.T) {
 	}
 }
 
+func TestSubjectAndScopeOfAnyLength(t *testing.T) {
+	for n := range 2 * len(Identity{}.near) {
+		subject := strings.Repeat("u", n)
+		id, _ := New(map[string]any{"sub": subject, "scope": " a  b", "scp": "c"})
+		if scopes := slices.Collect(id.Scopes); id.Claim("sub") != subject || !slices.Equal(scopes, []string{"a", "b"}) {
+			t.Errorf("got %q and %q", id.Claim("sub"), scopes)
+		}
+	}
+}
+
 func TestJoin(t *testing.T) {
 	first, _ := Parse(`{"sub":"f\u0069rst","plan":null}`)
 	second, _ := New(map[string]any{"sub": "second", "plan": "pro"})

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+	"unsafe"
 )
 
 // Limits of [Parse]. They bound its memory and its stack.
@@ -52,7 +53,20 @@ func Parse(text string) (*Identity, error) {
 	if len(p.unescaped) > 0 {
 		p.text += string(p.unescaped)
 	}
-	return &Identity{text: p.text, nodes: p.nodes}, nil
+	id := &Identity{text: p.text, nodes: p.nodes}
+	for name, v := range id.Members() {
+		if name == "sub" && v.Kind() == String {
+			id.subject = v.Text()
+		} else if name == "scope" && v.Kind() == String {
+			id.scope = v.Text()
+		}
+	}
+	if len(id.subject)+len(id.scope) <= len(id.near) {
+		n := copy(id.near[:], id.subject)
+		both := unsafe.String(&id.near[0], n+copy(id.near[n:], id.scope))
+		id.subject, id.scope = both[:n], both[n:]
+	}
+	return id, nil
 }
 
 type parser struct {

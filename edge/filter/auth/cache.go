@@ -50,7 +50,7 @@ func (c *Cache[V]) shardOf(hash uint64) *cacheShard[V] {
 // Get returns a key's value unless it has expired. It does not allocate. It compares the whole key,
 // but only with one of the same secret hash, so its time does not tell how much of a guess is right.
 func (c *Cache[V]) Get(key string, now time.Time) (value V, ok bool) {
-	hash := maphash.String(c.seed, key)
+	hash := maphash.Comparable(c.seed, key) // maphash.String takes long keys in pieces, and is slower
 	s := c.shardOf(hash)
 	s.mu.RLock()
 	e := s.entries[hash]
@@ -65,7 +65,7 @@ func (c *Cache[V]) Get(key string, now time.Time) (value V, ok bool) {
 func (c *Cache[V]) Put(key string, value V, bytes int, expires time.Time) {
 	// The allocator rounds up by as much as an eighth, and a map may be less than half full.
 	bytes = (bytes+len(key))*9/8 + 3*int(unsafe.Sizeof(cacheEntry[V]{}))
-	hash := maphash.String(c.seed, key)
+	hash := maphash.Comparable(c.seed, key)
 	s := c.shardOf(hash)
 	key = strings.Clone(key)
 	s.mu.Lock()

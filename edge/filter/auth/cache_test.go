@@ -33,7 +33,7 @@ func TestCacheHasNoHitByCollision(t *testing.T) {
 	c, now := NewCache[int](1<<10), time.Now()
 	c.Put("valid", 1, 0, now.Add(time.Hour))
 	entries := c.shards[0].entries
-	entries[maphash.String(c.seed, "forged")] = entries[maphash.String(c.seed, "valid")]
+	entries[maphash.Comparable(c.seed, "forged")] = entries[maphash.Comparable(c.seed, "valid")]
 	if _, ok := c.Get("forged", now); ok {
 		t.Error("found another key's value")
 	}
