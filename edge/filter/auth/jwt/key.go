@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 
 	"github.com/lestrrat-go/jwx/v3/jwk"
+	"github.com/lestrrat-go/jwx/v3/jws/jwsbb"
 )
 
 // Limits of a key set. RFC 7518, section 3.3, sets the smallest RSA key. The largest bounds the
@@ -71,6 +72,15 @@ func (k *key) pinned(allowed []string) string {
 		}
 	}
 	return ""
+}
+
+// verify checks a signature with the key's pinned algorithm.
+func (k *key) verify(algorithm string, input, signature []byte) error {
+	if public, ok := k.material.(*rsa.PublicKey); ok && algorithm == "RS256" {
+		// The check is so short that the reflection in jwsbb.Verify counts.
+		return jwsbb.VerifyRSA(public, input, signature, crypto.SHA256, false)
+	}
+	return jwsbb.Verify(k.material, algorithm, input, signature)
 }
 
 // equal reports whether two public keys have the same ID, algorithm and material.

@@ -98,7 +98,7 @@ func BenchmarkCached(b *testing.B) {
 				protected(tokens[i])
 			}
 			const stride = 7919 // a prime, so that the processor cannot guess the next user
-			floor, with := compare(b, 1000, func(i int) { public(tokens[(i*stride+users/2)%users]) }, func(i int) { protected(tokens[i*stride%users]) })
+			floor, with := compare(b, 200, func(i int) { public(tokens[(i*stride+users/2)%users]) }, func(i int) { protected(tokens[i*stride%users]) })
 			b.ReportMetric(floor, "public-ns")
 			b.ReportMetric(with-floor, "added-ns")
 			b.ReportMetric(1000, "goal-ns")

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lestrrat-go/jwx/v3/jws/jwsbb"
-
 	"github.com/grayfed/grayfed/edge/identity"
 )
 
@@ -179,7 +177,7 @@ func (v *Verifier) checkSignature(h *header, input, signature []byte) (*key, err
 			}
 		case attempts == maxAttempts:
 			return nil, reason
-		case jwsbb.Verify(k.material, h.algorithm, input, signature) == nil:
+		case k.verify(h.algorithm, input, signature) == nil:
 			return k, nil
 		default:
 			reason, attempts = ErrSignature, attempts+1
@@ -191,27 +189,39 @@ func (v *Verifier) checkSignature(h *header, input, signature []byte) (*key, err
 // checkClaims checks the registered claims except "iss" (RFC 7519, section 4.1) and the required
 // ones. It returns when the token stops being acceptable.
 func (v *Verifier) checkClaims(claims *identity.Identity, now time.Time) (expires time.Time, err error) {
-	audience, expiry := claims.Member("aud"), claims.Member("exp")
-	expires, expiresOK := date(expiry)
-	notBefore, notBeforeOK := date(claims.Member("nbf"))
-	issued, issuedOK := date(claims.Member("iat"))
-	wellFormed := expiresOK && notBeforeOK && issuedOK && optional(claims.Member("sub"), identity.String) && optional(claims.Member("jti"), identity.String)
-	addressed := v.options.AnyAudience
-	for name := range audience.Items() {
-		wellFormed = wellFormed && name.Kind() == identity.String
-		addressed = addressed || slices.Contains(v.options.Audiences, name.Text())
+	addressed, early := v.options.AnyAudience, false
+	for name, value := range claims.Members() {
+		switch name {
+		case "sub", "jti":
+			if value.Kind() != identity.String {
+				return expires, ErrClaimType
+			}
+		case "aud":
+			for audience := range value.Items() {
+				if audience.Kind() != identity.String {
+					return expires, ErrClaimType
+				}
+				addressed = addressed || slices.Contains(v.options.Audiences, audience.Text())
+			}
+		case "exp", "nbf", "iat":
+			switch at, ok := date(value); {
+			case !ok:
+				return expires, ErrClaimType
+			case name == "exp":
+				expires = at.Add(v.options.Leeway)
+			case at.After(now.Add(v.options.Leeway)):
+				early = true
+			}
+		}
 	}
-	expires, latest := expires.Add(v.options.Leeway), now.Add(v.options.Leeway)
 	switch {
-	case !wellFormed:
-		return expires, ErrClaimType
 	case !addressed:
 		return expires, ErrAudience
-	case expiry.Kind() == identity.Absent:
+	case expires.IsZero():
 		return expires, ErrNoExpiry
 	case !now.Before(expires):
 		return expires, ErrExpired
-	case notBefore.After(latest), issued.After(latest):
+	case early:
 		return expires, ErrNotYetValid
 	}
 	for _, path := range v.options.Required {
@@ -227,13 +237,14 @@ func optional(value identity.Value, kind identity.Kind) bool {
 	return value.Kind() == identity.Absent || value.Kind() == kind
 }
 
-// date returns a NumericDate, or the zero time if the claim is absent.
+// date returns the time of a NumericDate.
 func date(value identity.Value) (_ time.Time, ok bool) {
-	if value.Kind() != identity.Number {
-		return time.Time{}, value.Kind() == identity.Absent
+	whole, err := strconv.Atoi(value.Text())
+	seconds := float64(whole)
+	if err != nil { // rare, and slower
+		seconds, err = strconv.ParseFloat(value.Text(), 64)
 	}
-	seconds, err := strconv.ParseFloat(value.Text(), 64)
-	if err != nil || seconds < 0 || seconds > maxDate {
+	if value.Kind() != identity.Number || err != nil || seconds < 0 || seconds > maxDate {
 		return time.Time{}, false
 	}
 	return time.UnixMilli(int64(seconds * 1000)), true
