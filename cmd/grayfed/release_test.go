@@ -32,6 +32,8 @@ func testReleases(t *testing.T, o *operator) {
 	o.run(commands[1][1], exitReverted, "is aborted", "the canaries had", "grayfed: release v3-bad was aborted")
 	o.run("grayfed release promote v3-bad", exitConflict, "is aborted", "start")
 	o.run("grayfed release status none", exitFailure, "none")
+	o.run("grayfed release tag v2-beta --for 2h --url https://app.test/cart", exitOK, "-H 'x-release-tag: v2-beta,signed.", "https://app.test/cart?grayfed-tag=v2-beta.signed.", "cart?grayfed-tag=off")
+	o.run("grayfed release tag v2-beta --for 9999h", exitFailure, "1s to 720h")
 
 	wait := o.start(commands[0][1])
 	o.run("until grayfed release status v2-beta | grep -q 'is running'; do sleep 0.05; done", exitOK)

@@ -23,4 +23,8 @@ func TestReleaseCommandsNeedTheWorkspace(t *testing.T) {
 		r.expect(map[bool]int{true: http.StatusOK, false: http.StatusUnprocessableEntity}[command == "abort"], writeToken, line, `{"percent":5}`)
 		r.expect(http.StatusNotFound, writeToken, "POST /v1/releases/v3/"+command, "")
 	}
+	for _, token := range []string{readToken, usersToken, diffToken, otherToken} {
+		r.expect(http.StatusForbidden, token, "POST /v1/releases/v2/tag", `{"for":"2h"}`)
+	}
+	r.expect(http.StatusOK, shopToken, "POST /v1/releases/v2/tag", `{"for":"2h"}`)
 }

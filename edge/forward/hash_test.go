@@ -13,9 +13,11 @@ import (
 	"github.com/grayfed/grayfed/edge/admission"
 	"github.com/grayfed/grayfed/edge/balance"
 	"github.com/grayfed/grayfed/edge/exchange"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/forward/policy"
 	"github.com/grayfed/grayfed/edge/gateway"
 	. "github.com/grayfed/grayfed/edge/gateway/gatewaytest"
+	"github.com/grayfed/grayfed/edge/identity"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -347,5 +349,28 @@ func TestSessionsStayInPanic(t *testing.T) {
 		if now := at(user); now != before[user] {
 			t.Errorf("user %d was at %s, and is at %s", user, before[user], now)
 		}
+	}
+}
+
+// subjectInHeader stands for an authenticator.
+type subjectInHeader struct{}
+
+func (s subjectInHeader) Compile(filter.Route, []filter.Filter) (filter.Filter, error) { return s, nil }
+
+func (subjectInHeader) Request(r *filter.Request) *filter.LocalReply {
+	if subject, ok := r.Request.Header.GetName("subject"); ok {
+		r.Identity, _ = identity.New(map[string]any{"sub": subject})
+	}
+	return nil
+}
+
+func TestHashByClaim(t *testing.T) {
+	r, config := NewRig(t, nil), hashing(policy.HashKey{Claim: "sub"}, policy.HashKey{Header: "X-User"})
+	config.Routes[0].Filters = []filter.Config{subjectInHeader{}}
+	r.Configure(config)
+	r.Stage(Backend{"a", "az1", "v1", Answering("a")}, Backend{"b", "az1", "v1", Answering("b")})
+	for n := range 20 {
+		user := fmt.Sprint("user-", n)
+		r.Ask("GET", "/", "subject: "+user, "X-User: other").Expect(t, 200, r.Ask("GET", "/", "X-User: "+user).Text)
 	}
 }

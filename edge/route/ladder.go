@@ -194,6 +194,8 @@ func (p *Plan) decideFor(c coveredRelease, tag RequestTag) Decision {
 		d.Reason = ReasonReleaseChanged
 	case c.release.Paused:
 		d.Reason = ReasonReleasePaused
+	case !tag.Accepted && tag.Refused:
+		d.Reason = ReasonTagRefused
 	case !tag.Accepted:
 		d.Reason = ReasonTagNotTrusted
 	case c.release.Access != nil && !tag.isAdmitted(c.release.Name):

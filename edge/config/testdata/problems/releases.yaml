@@ -36,3 +36,21 @@
     services: { users: { version: v4 } }
     percent: 5
     users: { sticky_by: [{ header: x-user }] }
+- apiVersion: grayfed/v1
+  kind: Release
+  metadata: { name: empty-rule }
+  spec:
+    services: { users: { version: empty-rule } }
+    access:
+- apiVersion: grayfed/v1
+  kind: Release
+  metadata: { name: nobody }
+  spec:
+    services: { users: { version: nobody } }
+    access: { signed: false }
+- apiVersion: grayfed/v1
+  kind: Release
+  metadata: { name: bad-rule }
+  spec:
+    services: { users: { version: bad-rule } }
+    access: { claims: { groups: [], "a b": [c], plan: }, networks: [10.0.0.1/8], claims_from: ["*"] }

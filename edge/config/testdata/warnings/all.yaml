@@ -27,3 +27,11 @@
   kind: Release
   metadata: { name: canary }
   spec: { services: { users: { tags: { track: canary } } } }
+- apiVersion: grayfed/v1
+  kind: Release
+  metadata: { name: guarded }
+  spec:
+    services: { users: { version: v4, tags: { track: guarded } } }
+    access: { claims: { "https://example.com/groups": [beta] }, claims_from: [web], networks: [10.0.0.0/8], signed: true }
+    users: { sticky_by: [{ claim: sub }], always: { claim: { groups: beta }, header: { x-team: canary } } }
+    steps: [{ percent: 5 }]
