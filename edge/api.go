@@ -30,6 +30,7 @@ func (e *Edge) openAdmin(ctx context.Context) error {
 		Workspaces:       func() *workspace.Manager { return e.workspaces },
 		Releases:         func() admin.Releases { return e.releases },
 		Tags:             func() admin.TagSigner { return e.releases },
+		Previews:         e.previews,
 		Certificates:     e.certificates,
 		Explainer:        explainer{e},
 		Failover:         e.failoverStatus,

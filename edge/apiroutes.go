@@ -20,7 +20,7 @@ func (d documents) Routes() api.Routes {
 func apiRoute(r *config.Route) api.Route {
 	result := api.Route{
 		ID: r.ID, Host: r.Host, Path: r.Path, Methods: r.Methods, Priority: r.Priority,
-		Upstream: r.Upstream.Text, Service: r.Service, Tags: r.Tags.String(), Explain: r.Explain, Auth: r.AuthText(),
+		Upstream: r.Upstream.Text, Service: r.Service, Tags: r.Tags.String(), Explain: r.Explain, Preview: r.Preview, Auth: r.AuthText(),
 		Timeouts: api.Timeouts{
 			Connect: federation.Duration(r.Timeouts.Connect), TLS: federation.Duration(r.Timeouts.TLS),
 			ResponseHeader: federation.Duration(r.Timeouts.ResponseHeader), Idle: federation.Duration(r.Timeouts.Idle),

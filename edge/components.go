@@ -124,6 +124,8 @@ func (e *Edge) newGossip(context.Context) error {
 		OnPanic:     e.onPanic("gossip"),
 
 		OnRelease:      func(edge string, data []byte) { e.releases.Receive(edge, data) },
+		OnPreview:      e.previews.Receive,
+		OnTLS:          e.previews.AcceptRelay,
 		OnRangeRequest: func(edge string, r consistency.Request) { e.consistency.HandleRequest(edge, r) },
 		OnRangeReply:   func(edge string, r consistency.Reply) { e.consistency.HandleReply(edge, r) },
 	})

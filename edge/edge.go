@@ -25,6 +25,7 @@ import (
 	"github.com/grayfed/grayfed/edge/lane"
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
+	"github.com/grayfed/grayfed/edge/preview"
 	"github.com/grayfed/grayfed/edge/release"
 	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/edge/reload"
@@ -82,6 +83,7 @@ type Edge struct {
 	tagKeys       *releasetag.Keys
 	releaseStates *releasestate.Store
 	releases      *release.Manager
+	previews      *preview.Manager
 	admin         *admin.Server
 	failover      *controller.Controller // nil without a failover section
 	dnsServer     *dnsserver.Server      // nil without a dns section
@@ -114,6 +116,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 		e.loadTagKeys,
 		e.newMonitor,
 		e.newForwarder,
+		e.newPreviews,
 		e.newGateway,
 		e.openDataListeners,
 		e.openPeerListener,
@@ -209,6 +212,7 @@ func (e *Edge) Run(ctx context.Context) error {
 		g.start(&running, "dns server", e.dnsServer.Run)
 	}
 	g.start(&running, "listeners", e.serve)
+	g.start(&running, "previews", e.previews.Run) // stops first, or a request on a breakpoint would delay the drain
 
 	for g.failed.Err() == nil {
 		select {

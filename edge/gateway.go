@@ -43,6 +43,7 @@ func (e *Edge) newGateway(context.Context) error {
 	e.gateway, err = gateway.New(gateway.Options{
 		Forwarder:      e.forwarder,
 		Lanes:          e.lanes,
+		Previews:       e.previews,
 		TagKeys:        e.tagKeys,
 		Host:           e.filters,
 		Edge:           p.ID,

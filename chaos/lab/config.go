@@ -95,6 +95,8 @@ dns:
 {{- end}}
 secrets:
   key_file: {{printf "%q" .SecretsKey}}
+preview:
+  enabled: true
 log:
   format: text
   access: {{.AccessLog}}
@@ -151,6 +153,7 @@ spec:
   upstream: user-service
   tags: any
   explain: true
+  preview: true
 `))
 
 // standby reports whether a zone is a standby: it is not in the first zone's region.

@@ -78,7 +78,7 @@ var mayImport = map[string][]string{
 	"chaos/lab/etcd":      {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"chaos/lab/sample":    {"edge/api", "edge/api/registrar", "federation"},
 	"cmd/peerbench":       {"chaos/lab/freeport", "edge/api", "federation", "federation/rollout", "github.com/prometheus/procfs", "go.etcd.io/etcd/client/v3", "go.uber.org/zap", "golang.org/x/sync/errgroup", "golang.org/x/sys/unix"},
-	"cmd/grayfed":         {"cmd/grayfed/releaseview", "edge/filter/auth/apikey", "federation/rollout", "edge", "edge/api", "edge/api/registrar", "federation", "federation/wait", "edge/config", "chaos", "chaos/*", "chaos/lab/*", "github.com/coreos/go-systemd/v22/daemon", "github.com/spf13/cobra", "go.yaml.in/yaml/v3", "golang.org/x/sys/unix"},
+	"cmd/grayfed":         {"cmd/grayfed/releaseview", "edge/preview/client", "edge/releasetag", "edge/filter/auth/apikey", "federation/rollout", "edge", "edge/api", "edge/api/registrar", "federation", "federation/wait", "edge/config", "chaos", "chaos/*", "chaos/lab/*", "github.com/coreos/go-systemd/v22/daemon", "github.com/spf13/cobra", "go.yaml.in/yaml/v3", "golang.org/x/sys/unix"},
 	"deploy/container":    {"github.com/google/go-containerregistry/pkg", "golang.org/x/crypto/x509roots/fallback/bundle"},
 	"deploy/systemd":      {}, // a test of the unit
 	"deploy/loadbalancer": {}, // a test of the files there
@@ -98,6 +98,10 @@ var mayImport = map[string][]string{
 	"federation/consistency": {"federation", "federation/wait"},
 	// Tokens are verified by jwx.
 	"edge/filter/auth/jwt": {"federation", "federation/wait", "edge/exchange", "edge/codec", "edge/identity", "edge/filter", "edge/filter/auth", "github.com/lestrrat-go/jwx/v3"},
+	// Previews, on edges and on laptops.
+	"edge/preview":        {"edge/api", "edge/codec", "edge/config", "edge/exchange", "edge/http1", "edge/http2", "edge/preview/wire", "edge/releasetag", "federation", "github.com/coder/websocket"},
+	"edge/preview/wire":   {"github.com/coder/websocket"},
+	"edge/preview/client": {"edge/api", "edge/preview/wire", "github.com/coder/websocket", "golang.org/x/time/rate"},
 	// The status of a release, for people.
 	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
 	// Protected routes, for the tests of methods.

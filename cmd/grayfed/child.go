@@ -27,7 +27,7 @@ const (
 	exitSignal        = 128
 )
 
-// child is the program that register runs.
+// child is the program that register or preview runs.
 type child struct {
 	name     string
 	command  *exec.Cmd
@@ -38,9 +38,9 @@ type child struct {
 // startChild runs a command in its own process group, so that Ctrl-C does not reach it before the
 // drain. If this process is killed, the kernel sends the child SIGTERM. Linux ties that to the
 // parent thread, so the caller must be locked to a thread that lives as long as this process.
-func startChild(args []string, stdout, stderr io.Writer, log *slog.Logger) (*child, error) {
+func startChild(args, environment []string, stdout, stderr io.Writer, log *slog.Logger) (*child, error) {
 	p := &child{name: args[0], command: exec.Command(args[0], args[1:]...)}
-	p.command.Stdout, p.command.Stderr = stdout, stderr
+	p.command.Stdout, p.command.Stderr, p.command.Env = stdout, stderr, append(os.Environ(), environment...)
 	p.command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	if err := p.command.Start(); err != nil {
 		code := exitNotExecutable
@@ -123,6 +123,21 @@ func (p *child) stop(grace time.Duration) {
 	}
 }
 
+// stopGroup is like stop, but also ends the processes that the program has started, as go run does,
+// even if they are stopped or the program has exited.
+func (p *child) stopGroup(grace time.Duration) {
+	p.stopping.Store(true)
+	group := -p.command.Process.Pid
+	_, _ = syscall.Kill(group, syscall.SIGTERM), syscall.Kill(group, syscall.SIGCONT) // it may be empty
+	for deadline := time.Now().Add(grace); syscall.Kill(group, 0) == nil; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			_ = syscall.Kill(group, syscall.SIGKILL) // as above
+			break
+		}
+	}
+	p.stop(0) // in case it has left its group
+}
+
 // code returns the exit code as a shell would. The program must have exited.
 func (p *child) code() int {
 	status, ok := p.command.ProcessState.Sys().(syscall.WaitStatus)
@@ -165,7 +180,7 @@ func (r readiness) await(ctx context.Context, name string, log *slog.Logger) err
 		case <-limited.Done():
 			return fmt.Errorf("%s is not ready at %s after %s: %w; is the port right, and does it listen on that address?", name, r.address, r.timeout, failure)
 		case <-slow:
-			log.Info("program is not ready yet, so it is not registered; is the port right, and does it listen on this address?",
+			log.Info("program is not ready yet, so it gets no requests; is the port right, and does it listen on this address?",
 				"program", name, "address", r.address, "ready_timeout", r.timeout, "error", failure)
 		case <-ticker.C:
 		}

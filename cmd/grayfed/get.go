@@ -40,7 +40,7 @@ documents, workspaces, secrets, DNS failover, recent events, and the edge's own 
 		}, new(connection), (*api.Client).Services, servicesTable),
 		newGetInstancesCommand(),
 		query(&cobra.Command{
-			Use: "releases", Short: "List releases", Aliases: []string{"release"}, Args: noArguments,
+			Use: "releases", Short: "List releases and previews", Aliases: []string{"release"}, Args: noArguments,
 			Example: "  grayfed get releases -o yaml",
 		}, new(connection), (*api.Client).Releases, releasesTable),
 		query(&cobra.Command{

@@ -84,7 +84,7 @@ GRAYFED_EDGE, GRAYFED_TOKEN_FILE, GRAYFED_CA_FILE and GRAYFED_WORKSPACE are the 
 
 Exit codes: 0 success, 1 failure, 2 invalid flags or arguments, 3 a drill could not be
 completed, 4 to 7 see grayfed apply --help and grayfed release --help.
-register exits with the code of its program.`,
+register and preview exit with the code of their program.`,
 		Version:       version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -94,7 +94,7 @@ register exits with the code of its program.`,
 	root.SetVersionTemplate("grayfed {{.Version}}\n")
 	root.AddCommand(
 		newDevCommand(), newDevEtcdCommand(), newDevInstanceCommand(),
-		newEdgeCommand(), newRegisterCommand(),
+		newEdgeCommand(), newRegisterCommand(), newPreviewCommand(),
 		newGetCommand(), newHistoryCommand(), newExplainCommand(), newDrainCommand(), newUndrainCommand(), newWeightCommand(),
 		newApplyCommand(), newDiffCommand(), newRollbackCommand(), newResolveCommand(), newSecretCommand(), newReleaseCommand(),
 		newAPIKeyCommand(), newValidateCommand(), newSchemaCommand(), newHealthcheckCommand(), newDrillCommand(), newVersionCommand(),

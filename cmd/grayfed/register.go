@@ -84,7 +84,7 @@ The exit code is PROGRAM's. It is 128 plus the signal's number if a signal ended
 			// See startChild; run calls this on the main goroutine.
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
-			p, err := startChild(args, cmd.OutOrStdout(), cmd.ErrOrStderr(), options.Log)
+			p, err := startChild(args, nil, cmd.OutOrStdout(), cmd.ErrOrStderr(), options.Log)
 			if err != nil {
 				return err
 			}

@@ -87,8 +87,13 @@ func startRegister(t *testing.T, behaviour, serves string, args ...string) *regi
 	}
 	// The ttl decides how long an edge may take to answer. What waits for heartbeats has a shorter one.
 	args = append([]string{"register", "--service", "users", "--id", "p1", "--zone", "az1", "--ttl", "30s"}, args...)
-	r := &registered{t: t, command: exec.Command(binary(t), append(args, "--", self)...), lines: make(chan string, 1000), exited: make(chan struct{})}
-	r.command.Env = append(os.Environ(), serverEnv+"="+serves, serverBehaviour+"="+behaviour)
+	return startCommand(t, []string{serverEnv + "=" + serves, serverBehaviour + "=" + behaviour}, binary(t), append(args, "--", self)...)
+}
+
+func startCommand(t *testing.T, environment []string, name string, args ...string) *registered {
+	t.Helper()
+	r := &registered{t: t, command: exec.Command(name, args...), lines: make(chan string, 1000), exited: make(chan struct{})}
+	r.command.Env = append(os.Environ(), environment...)
 	pipe, err := r.command.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

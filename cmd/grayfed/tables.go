@@ -216,7 +216,7 @@ func releasesTable(list *api.Releases) string {
 		}
 	}
 	head := []string{"RELEASE", "PHASE", "USERS", "STEP", "FALLBACK", "SERVICE", "SELECTOR", "USABLE", "ZONES"}
-	return formatTable(head, rows, "no release is declared")
+	return formatTable(head, rows, "no release is declared") + previewsTable(list.Previews)
 }
 
 func routesTable(list *api.Routes) string {

@@ -37,6 +37,10 @@ func (s *Server) authenticate(r *request) error {
 // authorize returns an error if the role of the token does not allow the request.
 func (r *request) authorize() error {
 	switch t, e := &r.token, r.endpoint; {
+	case e.preview:
+		return r.authorizePreview()
+	case t.previews != nil:
+		return r.authorizePreviewer()
 	case t.write || !e.write:
 	case !e.workspace:
 		return forbidden(api.ProblemRole, "this token may only read instances; "+r.Method+" needs one with the role write or register")

@@ -20,6 +20,7 @@ type endpoint struct {
 	write     bool // needs the role write or register
 	workspace bool // a token for a workspace may write; unless the path names one, the handler calls authorizeFor
 	dryRun    bool // a token with the role diff may call it
+	preview   bool // needs the role write, or preview for the service
 	health    bool // is also served by the health listener
 	public    bool // needs no token on the admin listener
 	heartbeat bool // counts as a heartbeat of the instance
@@ -60,6 +61,7 @@ func allEndpoints() []endpoint {
 		{method: http.MethodPatch, path: instance, write: true, serve: (*Server).patchInstance},
 		{method: http.MethodDelete, path: instance, write: true, serve: (*Server).deleteInstance},
 		{method: http.MethodPost, path: instance + "/heartbeat", write: true, heartbeat: true, serve: (*Server).postHeartbeat},
+		{method: http.MethodGet, path: "/v1/services/{service}/preview", preview: true, serve: (*Server).getPreview},
 		{method: http.MethodGet, path: "/v1/history/instances", serve: (*Server).getInstanceHistory},
 		{method: http.MethodGet, path: "/v1/history/instances/{service}", serve: (*Server).getInstanceHistory},
 		{method: http.MethodGet, path: "/v1/history/instances/{service}/{id}", serve: (*Server).getInstanceHistory},

@@ -35,6 +35,9 @@ func (l *listener) Serve(x *exchange.Exchange) {
 	handler.Go(func() { l.respond(r) })
 	handler.Wait()
 	r.response.send(&x.Response)
+	if x.Response.Tunnel != nil {
+		x.Timeouts.Idle = tunnelIdle
+	}
 	if size := r.response.size(); size > smallResponse {
 		var evicted []uint64
 		l.unsent.add(x.Conn.ID, size, func(conn uint64) { evicted = append(evicted, conn) })
@@ -75,6 +78,10 @@ func newHTTPRequest(ctx context.Context, x *exchange.Exchange) (*http.Request, e
 		Method: strings.Clone(from.Method), URL: address, Host: strings.Clone(from.Authority),
 		Header: make(http.Header, from.Header.Len()), Body: http.NoBody, ContentLength: from.ContentLength,
 		RemoteAddr: x.Conn.Remote.String(),
+	}
+	if from.Upgrade != "" { // the codec has removed these fields, and accepts them only in HTTP/1.1
+		r.Header["Connection"], r.Header["Upgrade"] = []string{"Upgrade"}, []string{strings.Clone(from.Upgrade)}
+		r.ProtoMajor, r.ProtoMinor = 1, 1
 	}
 	for _, field := range from.Header.All() {
 		r.Header.Add(strings.Clone(field.Name), strings.Clone(field.Value))
@@ -118,8 +125,9 @@ type response struct {
 	header    http.Header
 	status    int
 	body      bytes.Buffer
-	stream    exchange.Body // if set, it replaces body
-	keepAlive bool          // the connection may stay open
+	stream    exchange.Body   // if set, it replaces body
+	tunnel    exchange.Tunnel // see Hijack
+	keepAlive bool            // the connection may stay open
 }
 
 var _ http.ResponseWriter = (*response)(nil)
@@ -145,6 +153,11 @@ func (w *response) size() int {
 // send gives the response to the codec.
 func (w *response) send(to *exchange.Response) {
 	to.Status = w.status
+	if w.status == http.StatusSwitchingProtocols {
+		to.Tunnel, to.Upgrade = w.tunnel, w.header.Get("Upgrade")
+		w.header.Del("Upgrade") // the codec writes both
+		w.header.Del("Connection")
+	}
 	for _, name := range slices.Sorted(maps.Keys(w.header)) {
 		for _, value := range w.header[name] {
 			to.Header.Add(name, value)

@@ -76,6 +76,7 @@ func goTypes() map[string]any {
 		"ReleaseStep": rollout.Step{}, "ReleaseStatus": api.ReleaseStatus{}, "ReleaseEdge": api.ReleaseEdge{}, "Shortfall": rollout.Shortfall{}, "Verdict": rollout.Verdict{},
 		"Counts": rollout.Counts{}, "CheckResult": rollout.CheckResult{}, "LostTags": api.LostTags{}, "ReleaseChange": rollout.Change{}, "ReleaseCommand": api.ReleaseCommand{},
 		"TagRequest": api.TagRequest{}, "SignedTag": api.SignedTag{}, "Risk": api.Risk{},
+		"Preview": api.Preview{}, "PreviewLink": api.PreviewLink{},
 		"Secrets": api.Secrets{}, "Secret": api.Secret{}, "SecretValue": api.SecretValue{},
 	}
 }

@@ -66,7 +66,8 @@ type Options struct {
 	// TokensFile has one bearer token per line, and is reloaded when it changes: "read TOKEN",
 	// "write TOKEN", or a role with a list of names before the token. "register SERVICES" allows
 	// all operations on the instances of these services only. "write WORKSPACES" may read all and
-	// change these workspaces, and "diff WORKSPACES" may read all and plan changes of them. A token
+	// change these workspaces, and "diff WORKSPACES" may read all and plan changes of them.
+	// "preview SERVICES" may open and list previews of these services only. A token
 	// has 16 to 512 printable characters. Lines that begin with # are comments. Without a file,
 	// all callers except web pages may do everything.
 	TokensFile string
@@ -89,6 +90,7 @@ type Options struct {
 	// Releases and Tags are first called during Run.
 	Releases func() Releases
 	Tags     func() TagSigner
+	Previews Previews
 	// Workspaces is first called during Run. It is nil, or returns nil, if the documents are files.
 	Workspaces func() *workspace.Manager
 	// Certificates returns the certificates of the data and peer listeners. It may be nil.
@@ -107,9 +109,9 @@ type Options struct {
 }
 
 func (o *Options) validate() error {
-	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil || o.Releases == nil || o.Tags == nil ||
+	if o.Catalog == nil || o.Registry == nil || o.Status == nil || o.Documents == nil || o.Releases == nil || o.Tags == nil || o.Previews == nil ||
 		o.Explainer == nil || o.Failover == nil || o.Events == nil || o.Ready == nil || o.Gatherer == nil || o.Log == nil {
-		return errors.New("admin: the options Catalog, Registry, Status, Documents, Releases, Tags, Explainer, Failover, Events, Ready, Gatherer and Log are required")
+		return errors.New("admin: the options Catalog, Registry, Status, Documents, Releases, Tags, Previews, Explainer, Failover, Events, Ready, Gatherer and Log are required")
 	}
 	address, err := listenAddress(o.Address)
 	if err == nil && !address.Addr().IsLoopback() && (o.CertFile == "" || o.TokensFile == "") {

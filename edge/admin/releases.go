@@ -21,7 +21,10 @@ type TagSigner interface {
 }
 
 func (s *Server) getReleases(r *request) (any, error) {
-	answer := api.Releases{Revision: s.opts.Catalog.Snapshot().Revision, Releases: []api.Release{}}
+	answer := api.Releases{Revision: s.opts.Catalog.Snapshot().Revision, Releases: []api.Release{}, Previews: s.previewsFor(r)}
+	if r.token.previews != nil {
+		return answer, nil
+	}
 	for _, release := range s.opts.Documents.Releases() {
 		if spec, err := s.opts.Releases().Spec(release.Name); err == nil { // the documents may have just changed
 			answer.Releases = append(answer.Releases, s.wireRelease(spec, r))

@@ -60,6 +60,7 @@ func newRig(t *testing.T, change func(*Options)) *rig {
 		Documents:        r.state,
 		Releases:         func() Releases { return r.state },
 		Tags:             func() TagSigner { return r.state },
+		Previews:         noPreviews{},
 		Explainer:        r.state,
 		Failover:         r.state.Failover,
 		Events:           r.events,
@@ -440,3 +441,8 @@ func problemOfError(t *testing.T, err error) *api.Problem {
 	}
 	return p
 }
+
+// noPreviews is an edge without previews. Package edge tests those.
+type noPreviews struct{ Previews }
+
+func (noPreviews) List() []api.Preview { return nil }

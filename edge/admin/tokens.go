@@ -47,6 +47,8 @@ type role struct {
 	// workspaces are those that a caller without write may change or, with diffOnly, plan changes of.
 	workspaces []string
 	diffOnly   bool
+	// previews limits the caller to previews of these services; nil: it has another role.
+	previews []string
 }
 
 // redact removes the hash of the token from an author, unless the caller may do everything. With
@@ -141,7 +143,7 @@ func parseTokens(data []byte) ([]token, error) {
 	return list, nil
 }
 
-var errRole = errors.New(`allowed "read TOKEN", "write TOKEN", "register SERVICE[,SERVICE...] TOKEN", or write or diff with "WORKSPACE[,WORKSPACE...] TOKEN"`)
+var errRole = errors.New(`allowed "read TOKEN", "write TOKEN", register or preview with "SERVICE[,SERVICE...] TOKEN", or write or diff with "WORKSPACE[,WORKSPACE...] TOKEN"`)
 
 // parseRole reads the words before a token.
 func parseRole(words []string) (role, error) {
@@ -150,7 +152,7 @@ func parseRole(words []string) (role, error) {
 		return role{}, nil
 	case len(words) == 1 && words[0] == "write":
 		return role{write: true}, nil
-	case len(words) != 2 || !slices.Contains([]string{"register", "write", "diff"}, words[0]):
+	case len(words) != 2 || !slices.Contains([]string{"register", "preview", "write", "diff"}, words[0]):
 		return role{}, errRole
 	}
 	names := strings.Split(words[1], ",")
@@ -161,6 +163,9 @@ func parseRole(words []string) (role, error) {
 	}
 	if words[0] == "register" {
 		return role{write: true, services: names}, nil
+	}
+	if words[0] == "preview" {
+		return role{previews: names}, nil
 	}
 	return role{workspaces: names, diffOnly: words[0] == "diff"}, nil
 }

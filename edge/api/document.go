@@ -22,6 +22,7 @@ type Route struct {
 	Service  string `json:"service"`
 	Tags     string `json:"tags"` // whose release tags count: any or trusted
 	Explain  bool   `json:"explain"`
+	Preview  bool   `json:"preview,omitempty"`
 	// Auth names the authenticators, as in "sso or keys". It is "public" or empty if there are none.
 	Auth string `json:"auth,omitempty"`
 

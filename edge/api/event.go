@@ -51,6 +51,10 @@ const (
 	// EventReleaseChanged: Release has a new Generation, with the phase Status. Detail has the
 	// percentage and the reason.
 	EventReleaseChanged EventType = "release.changed"
+	// EventPreviewStarted and EventPreviewEnded: Author's preview of Service, named Release, has its
+	// tunnel at Edge. Detail has the expiry, or, at that edge, why it ended.
+	EventPreviewStarted EventType = "preview.started"
+	EventPreviewEnded   EventType = "preview.ended"
 	// EventSecretChanged: the secret in Detail was set or deleted, as Status says.
 	EventSecretChanged EventType = "secret.changed"
 	// EventSettingsRejected: edge.yaml was invalid at a reload; Detail has what is wrong.

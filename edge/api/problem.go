@@ -21,7 +21,8 @@ const (
 	ProblemRevision     ProblemType = "urn:grayfed:problem:revision"      // 412: If-Match names another revision
 	ProblemToken        ProblemType = "urn:grayfed:problem:token"         // 401: no token, or one that the edge does not know
 	ProblemRole         ProblemType = "urn:grayfed:problem:role"          // 403: the token's role does not allow the request
-	ProblemLimit        ProblemType = "urn:grayfed:problem:limit"         // 403: the service has as many instances as the edge allows
+	ProblemLimit        ProblemType = "urn:grayfed:problem:limit"         // 403: as many instances of the service, or previews, exist as the edge allows
+	ProblemPreview      ProblemType = "urn:grayfed:problem:preview"       // 403: the edge or the routes do not allow previews
 	ProblemOrigin       ProblemType = "urn:grayfed:problem:origin"        // 403: sent by a web page, or with a Host that is not loopback
 	ProblemUnavailable  ProblemType = "urn:grayfed:problem:unavailable"   // 503: try again after Retry-After
 	ProblemNotReady     ProblemType = "urn:grayfed:problem:not-ready"     // 503: of /readyz; Detail has the reason

@@ -13,7 +13,8 @@ import (
 // Releases is the response to GET /v1/releases.
 type Releases struct {
 	Revision int64     `json:"revision"`
-	Releases []Release `json:"releases"` // by name
+	Releases []Release `json:"releases"`           // by name
+	Previews []Preview `json:"previews,omitempty"` // the oldest first
 }
 
 // Release is the response to GET /v1/releases/{name}, and to its commands. Its name is the release tag.

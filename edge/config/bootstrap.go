@@ -43,6 +43,7 @@ type Bootstrap struct {
 	History         History
 	Secrets         Secrets
 	ReleaseTags     ReleaseTags
+	Preview         Preview
 	TrustedProxies  []netip.Prefix
 	// Forwarded is off by default, as in Envoy and HAProxy: few upstreams read the
 	// header, and it is longer than all the others.
@@ -142,6 +143,7 @@ func (b *Bootstrap) decode(o *object) {
 	o.section("history", "How many earlier generations of each workspace stay in etcd for rollbacks; the one before the current always stays.", b.History.decode)
 	o.section("secrets", "Where the secrets that documents name come from.", b.Secrets.decode)
 	o.section("release_tags", "How the edge signs release tags.", b.ReleaseTags.decode)
+	o.section("preview", "Programs on laptops that serve one service for those who have a signed link.", b.Preview.decode)
 	o.section("listen", "The main listener for clients, whose address is announced to other edges.", b.Listen.decode)
 	mappings(o, "listeners", &b.Listeners, maxList, (*Listener).decodeNamed).doc("More listeners for clients, with the timeouts and limits of listen.")
 	o.section("admin", "The HTTP API, health checks and metrics; an address other than loopback needs tls and tokens_file.", b.Admin.decode)
@@ -173,6 +175,7 @@ func (b *Bootstrap) Validate() error {
 	b.Upstream.TLS.validate(&e, "upstream.tls")
 	b.validateZones(&e)
 	b.validateFailover(&e)
+	b.validatePreview(&e)
 	return e.Err()
 }
 

@@ -82,6 +82,7 @@ func TestEverySettingIsRead(t *testing.T) {
 		Documents:      in("documents"),
 		History:        config.History{MaxGenerations: 20, MaxAge: 48 * time.Hour},
 		ReleaseTags:    config.ReleaseTags{KeyFile: in("secrets.key"), DecisionTTL: 10 * time.Minute},
+		Preview:        config.Preview{Enabled: true, MaxTotal: 20, MaxPerToken: 2, MaxDuration: time.Hour, URL: "https://staging.example.com"},
 		Secrets:        config.Secrets{KeyFile: in("secrets.key"), Folder: in("secrets")},
 		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("192.0.2.1/32"), netip.MustParsePrefix("fd00::/8")},
 		Forwarded:      true,

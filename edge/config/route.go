@@ -65,6 +65,10 @@ func (b *setBuilder) readRoute(doc *draft) {
 		r.Tags = route.TagsTrusted
 	}
 	o.flag("explain", &r.Explain).doc("Answers x-gray-explain: 1 with x-gray-decision, which says where the request went and why.")
+	previews := o.flag("preview", &r.Preview).doc("Lets grayfed preview serve this route from a laptop, which then sees the requests of those who have its link.")
+	if r.Preview && r.Upstream.Kind == UpstreamDNS {
+		previews.reject("true on a route to a URL", "previews on routes to services")
+	}
 	o.sharedWith(&r.SharedWith).doc("Other workspaces whose routes may take some of this route's requests; * means all.")
 	compiled, err := r.Compile()
 	valid := o.validate(err)

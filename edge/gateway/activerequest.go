@@ -19,6 +19,9 @@ type activeRequest struct {
 
 	lane lane.Request
 
+	preview     exchange.Transport // nil unless the request goes to a preview
+	previewName string
+
 	g       *Gateway
 	x       *exchange.Exchange
 	routing *routing
@@ -59,6 +62,9 @@ func (g *Gateway) begin(x *exchange.Exchange) *activeRequest {
 // while a request is queued.
 func (r *activeRequest) noteResult() {
 	r.Release, r.Instance = r.forward.Release(), r.forward.Instance()
+	if r.preview != nil {
+		r.Release = r.previewName
+	}
 }
 
 // end notifies the filters and forgets the request.
@@ -71,6 +77,7 @@ func (r *activeRequest) end() {
 	r.lane.Reset()
 	r.routing, r.route, r.match = nil, nil, route.Input{Header: r.match.Header}
 	r.tags, r.missed, r.cookie, r.explain, r.reply, r.reason = 0, false, false, false, nil, forward.OK
+	r.preview, r.previewName = nil, ""
 	r.replyBody.Set(nil)
 }
 

@@ -53,6 +53,7 @@ type compiledRoute struct {
 	service *lane.Service
 	tags    route.TagMode
 	explain bool
+	preview bool
 	// identityHeaders are removed from requests; see [filter.IdentityFilter].
 	identityHeaders []string
 	workspace       string
@@ -132,7 +133,7 @@ func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err
 	for i := range c.Routes {
 		r, compiled := &c.Routes[i], &next.routes[i]
 		next.filters[i], protects = r.Filters, protects || r.Protected
-		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, methods: r.Methods, workspace: r.Workspace,
+		*compiled = compiledRoute{tags: r.Tags, explain: r.Explain, preview: r.Preview, methods: r.Methods, workspace: r.Workspace,
 			forward: forward.Route{ID: r.ID, Service: r.Service, Forwarding: r.Forwarding}}
 		if n, found := finder.find(r.ID); found {
 			before := &old.routes[n]

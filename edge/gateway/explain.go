@@ -62,7 +62,7 @@ func (g *Gateway) Explain(q Query) (e Explanation) {
 	if r.reply == nil {
 		r.reply = r.decide()
 	}
-	if r.reply == nil {
+	if r.reply == nil && r.preview == nil {
 		var reason forward.Reason
 		e.Explanation, reason = r.forward.Explain()
 		r.reply = r.replyFor(reason)

@@ -32,6 +32,8 @@ type Options struct {
 	Lanes *lane.Assigner
 	// TagKeys sign and verify release tags. Without them no signature is valid.
 	TagKeys *releasetag.Keys
+	// Previews is optional. Lanes must know their releases.
+	Previews Previews
 	// Host is what filters get of the edge. The caller runs it. Defaults to one that never runs.
 	Host *filter.Host
 	// Edge and Zone are this edge's id and zone, for header values.
@@ -95,7 +97,9 @@ func (g *Gateway) Serve(x *exchange.Exchange) {
 	if reply == nil {
 		reply = r.decide()
 	}
-	if reply == nil {
+	if reply == nil && r.preview != nil {
+		reply = r.sendToPreview()
+	} else if reply == nil {
 		r.forward.Timed = r.lane.Measured()
 		reply = r.replyFor(r.forward.Send())
 		if r.forward.Timed && r.forward.IsOpenEnded() { // it may last longer than the release
@@ -139,8 +143,10 @@ func (r *activeRequest) decide() *filter.LocalReply {
 	r.lane.Workspace, r.forward.Identity = r.route.workspace, r.Identity
 	r.g.opts.Lanes.Assign(&r.Request, &r.lane, r.route.service, r.trustsTags())
 	r.forward.Tag, r.forward.Client, r.forward.Waited = r.Tag, r.Client, r.Waited()
-	if reply := r.replyFor(r.forward.Decide()); reply != nil {
-		return reply
+	if !r.findPreview() {
+		if reply := r.replyFor(r.forward.Decide()); reply != nil {
+			return reply
+		}
 	}
 	r.noteResult()
 	reply := r.route.filters.Decided(&r.Request)

@@ -65,7 +65,12 @@ func (r *activeRequest) series() seriesSet {
 	return r.routing.series[none]
 }
 
-func (r *activeRequest) subset() string { return cmp.Or(r.forward.Subset(), none) }
+func (r *activeRequest) subset() string {
+	if r.preview != nil {
+		return r.previewName // it has no series, so it counts for no route
+	}
+	return cmp.Or(r.forward.Subset(), none)
+}
 
 // status returns the HTTP status. For a local reply to a gRPC client that is not the 200 sent.
 func (r *activeRequest) status() int {
@@ -79,6 +84,9 @@ func (r *activeRequest) status() int {
 func (r *activeRequest) routingReason() string {
 	if decision := r.forward.Decision(); decision != nil && (r.reply == nil || r.reason != forward.OK) {
 		return decision.ReasonAt(r.forward.Rung()).String()
+	}
+	if r.reply == nil {
+		return reasonPreview
 	}
 	return r.reply.Reason
 }
@@ -95,7 +103,7 @@ func (r *activeRequest) limitReached() (limit string) {
 
 // addDecision sets x-gray-decision if the client has asked for it and the route allows it.
 func (r *activeRequest) addDecision() {
-	if !r.explain || !r.route.explain || r.forward.Decision() == nil {
+	if !r.explain || !r.route.explain || r.forward.Decision() == nil && r.preview == nil {
 		return
 	}
 	text := "rung=" + r.forward.Rung().String() + "; reason=" + r.routingReason()

@@ -32,8 +32,9 @@ type claimRule struct {
 
 // gates is the gates of all releases. It is immutable.
 type gates struct {
-	byName  map[string]*gate
-	hasRule bool
+	byName             map[string]*gate
+	hasRule            bool
+	declared, previews []*federation.Release
 }
 
 // refusal is why a name was removed from a tag. Higher values say more.
@@ -52,8 +53,21 @@ var refusalNames = [...]string{"not-allowed", "claims-not-trusted", "no-key", "s
 
 // SetAccess replaces the releases whose rules and signatures are checked. Those that stay keep their counts.
 func (a *Assigner) SetAccess(releases []*federation.Release, keys *releasetag.Keys) {
-	before, next := a.gates.Load(), &gates{byName: make(map[string]*gate, len(releases))}
-	for _, r := range releases {
+	a.gatesMu.Lock()
+	defer a.gatesMu.Unlock()
+	a.setGates(releases, a.gates.Load().previews, keys)
+}
+
+// SetPreviews is like SetAccess, for the releases that are in no document. No document can take their names.
+func (a *Assigner) SetPreviews(previews []*federation.Release, keys *releasetag.Keys) {
+	a.gatesMu.Lock()
+	defer a.gatesMu.Unlock()
+	a.setGates(a.gates.Load().declared, previews, keys)
+}
+
+func (a *Assigner) setGates(declared, previews []*federation.Release, keys *releasetag.Keys) {
+	before, next := a.gates.Load(), &gates{byName: make(map[string]*gate, len(declared)), declared: declared, previews: previews}
+	for _, r := range slices.Concat(declared, previews) {
 		g := before.byName[r.Name]
 		if g == nil || g.Release != r {
 			g = newGate(r, keys, g)
@@ -79,8 +93,12 @@ func newGate(r *federation.Release, keys *releasetag.Keys, previous *gate) *gate
 // Refusals calls yield with the number of refused tags by release and reason. Releases with a rule are
 // listed from 0 on, so that the first refusal shows as an increase.
 func (a *Assigner) Refusals(yield func(release, reason string, count uint64)) {
-	byName := a.gates.Load().byName
+	gates := a.gates.Load()
+	byName := gates.byName
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		if slices.Contains(gates.previews, byName[name].Release) {
+			continue // their names are random
+		}
 		for why, reason := range refusalNames {
 			if n := byName[name].refused[why].Load(); n > 0 || byName[name].Access != nil {
 				yield(name, reason, n)

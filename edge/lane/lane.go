@@ -32,6 +32,7 @@ type Assigner struct {
 	epoch   time.Time
 	running atomic.Pointer[running] // nil if no release has a cohort
 	gates   atomic.Pointer[gates]
+	gatesMu sync.Mutex // orders changes of gates
 
 	servicesMu sync.Mutex // orders changes of services
 	services   atomic.Pointer[map[string]*Service]
@@ -220,6 +221,9 @@ func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Servi
 
 // Measured reports whether [Request.Observe] will count the request.
 func (s *Request) Measured() bool { return s.measured != nil }
+
+// Exclude keeps the request out of the analysis.
+func (s *Request) Exclude() { s.measured = nil }
 
 // Outcome is how a request has ended.
 type Outcome struct {

@@ -91,6 +91,8 @@ type Route struct {
 	Tags    TagMode
 	// Explain lets a request ask for the x-gray-decision response header.
 	Explain bool
+	// Preview lets the tag of a preview send the request to a laptop.
+	Preview bool `json:",omitempty"`
 }
 
 // Match is a condition on one header field or one query parameter. Exactly

@@ -51,6 +51,7 @@ const (
 	kindRangeRequest
 	kindRangeReply
 	kindRelease
+	kindPreview
 )
 
 // nameHash hashes a federation's name. The hash separates federations that share a network by

@@ -164,6 +164,12 @@ type Options struct {
 	OnRangeReply   func(edge string, reply consistency.Reply)
 	// OnRelease gets what another edge has passed to [Gossip.SendRelease].
 	OnRelease func(edge string, data []byte)
+	// OnPreview gets what another edge has passed to [Gossip.SendPreview].
+	OnPreview func(edge string, data []byte)
+	// OnTLS gets the connections to the gossip port that begin with a TLS handshake. Unlike the other
+	// callbacks it is called concurrently, and may block: until it returns, the connection has the
+	// deadline and the limit of those for gossip. If it returns true, it owns the connection.
+	OnTLS func(net.Conn) bool
 
 	// wrap lets tests cut the network.
 	wrap func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport

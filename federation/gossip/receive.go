@@ -74,7 +74,9 @@ func (g *Gossip) dispatch(message []byte, now time.Time) error {
 	case kindRangeReply:
 		return handle(g, body, func(r *rangeReply) { passOn(g, r.origin, g.opts.OnRangeReply, r.decoded()) })
 	case kindRelease:
-		return handle(g, body, g.passOnRelease)
+		return handle(g, body, func(m *releaseMessage) { g.passOnData(m, g.opts.OnRelease) })
+	case kindPreview:
+		return handle(g, body, func(m *releaseMessage) { g.passOnData(m, g.opts.OnPreview) })
 	default:
 		return errSchema // a kind of a later version
 	}

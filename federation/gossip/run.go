@@ -54,7 +54,7 @@ func (g *Gossip) open() error {
 	if err != nil {
 		return err
 	}
-	g.transport = inner
+	inner.onTLS, g.transport = g.opts.OnTLS, inner
 	if g.opts.wrap != nil {
 		g.transport = g.opts.wrap(inner)
 	}

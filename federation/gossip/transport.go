@@ -20,6 +20,7 @@ import (
 type transport struct {
 	*memberlist.NetTransport
 	screen  screen
+	onTLS   func(net.Conn) bool // see Options.OnTLS; set before memberlist reads
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	limit   int
@@ -113,7 +114,7 @@ func (t *transport) track(conn net.Conn) *screenedConn {
 	if t.open == nil || len(t.open) >= t.limit {
 		return nil
 	}
-	tracked := &screenedConn{Conn: conn, transport: t}
+	tracked := &screenedConn{Conn: conn, transport: t, incoming: true}
 	t.open[tracked] = struct{}{}
 	return tracked
 }
@@ -166,14 +167,36 @@ var errImplausible = errors.New("implausible message: it is forged, or this mach
 type screenedConn struct {
 	net.Conn
 	transport *transport
+	incoming  bool
 	admitted  io.Reader // nil before the first read
+	given     bool      // to Options.OnTLS
 }
+
+// tlsHandshake is the first byte of a TLS connection, and of no message of memberlist.
+const tlsHandshake = 22
+
+// rewoundConn reads again what was read from its connection.
+type rewoundConn struct {
+	net.Conn
+	from io.Reader
+}
+
+func (c rewoundConn) Read(b []byte) (int, error) { return c.from.Read(b) }
 
 // Read screens the whole message before it returns the first byte.
 func (c *screenedConn) Read(b []byte) (int, error) {
 	if c.admitted == nil {
+		first := make([]byte, 1)
+		if _, err := io.ReadFull(c.Conn, first); err != nil {
+			return 0, err
+		}
+		conn := rewoundConn{c.Conn, io.MultiReader(bytes.NewReader(first), c.Conn)}
+		if first[0] == tlsHandshake && c.incoming && c.transport.onTLS != nil {
+			c.admitted, c.given = new(bytes.Reader), c.transport.onTLS(conn)
+			return 0, io.EOF
+		}
 		var read bytes.Buffer
-		stream := io.LimitReader(c.Conn, maxStream)
+		stream := io.LimitReader(conn, maxStream)
 		if !c.transport.screen.admitsStream(io.TeeReader(stream, &read), time.Now()) {
 			c.transport.stats.Implausible.Add(1)
 			return 0, errImplausible
@@ -188,5 +211,8 @@ func (c *screenedConn) Close() error {
 	c.transport.mu.Lock()
 	delete(c.transport.open, c)
 	c.transport.mu.Unlock()
+	if c.given {
+		return nil
+	}
 	return c.Conn.Close()
 }

@@ -48,6 +48,7 @@ documents: documents
 history: { max_generations: 20, max_age: 48h }
 secrets: { key_file: secrets.key, folder: secrets }
 release_tags: { key_file: secrets.key, decision_ttl: 10m }
+preview: { enabled: true, max_total: 20, max_per_token: 2, max_duration: 1h, url: "https://staging.example.com" }
 forwarded: on
 trusted_proxies: [10.0.0.0/8, 192.0.2.1, "fd00::/8"]
 registration: { allowed_cidrs: [10.0.0.0/8], denied_addresses: ["10.0.0.1:2378", ":8443", 10.0.0.9, "fd00:9::/32"], max_instances_per_service: 500, orphan_ttl: 12h }
