@@ -103,13 +103,18 @@ promtool: # checks the alerts of deploy/prometheus; its server answers the check
 browser: # for the test of CORS
 	@command -v chromium >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium; }
 
+# The package redis-server would start a service. Its program is only a link to one of redis-tools.
+.PHONY: redis
+redis: # the store of global rate limits
+	@command -v redis-server >/dev/null || command -v redis-check-rdb >/dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends redis-tools; }
+
 .PHONY: test
-test: consul nets grpcurl conftest containers balancers promtool browser ## Run every test
+test: consul nets grpcurl conftest containers balancers promtool browser redis ## Run every test
 	go vet $(PACKAGES)
 	go test -timeout 10m $(PACKAGES)
 
 .PHONY: race
-race: consul nets grpcurl conftest containers balancers promtool browser ## Run every test under the race detector (needs a C compiler)
+race: consul nets grpcurl conftest containers balancers promtool browser redis ## Run every test under the race detector (needs a C compiler)
 	@command -v $${CC:-gcc} >/dev/null || { apt-get update -qq && apt-get install -y -qq gcc libc6-dev; }
 	CGO_ENABLED=1 go test -race -short -timeout 20m $(PACKAGES)
 
@@ -195,6 +200,13 @@ releasebench: build ## Measure releases: aborts, a harmful canary, 1,000,000 use
 	go test ./edge/lane -run '^$$' -bench Cohort -benchmem | awk '/floor/ { floor = $$3 } /running/ { running = $$3; allocations = $$(NF-1) } END { \
 		printf "%.0f ns and %d allocations per request, above a floor of %.0f ns that fills the header (goal: 200 ns, 0)\n", running - floor, allocations, floor; \
 		exit !running || running - floor > 200 || allocations > 0 }' || failed="$$failed cohort"; \
+	if [ -n "$$failed" ]; then echo "failed:$$failed"; exit 1; fi
+
+.PHONY: quotabench
+quotabench: redis ## Measure quotas: cost, memory, accuracy with and without Redis; fail over Sentinel and Cluster (2 minutes)
+	@failed=; for package in ./edge/filter/ratelimit ./edge/quota ./edge/quota/redis ./edge; do \
+		go test -v -count 1 -run '^Test(QuotaFigures|Sentinel|Cluster)$$' $$package -quotabench || failed="$$failed $$package"; \
+	done; \
 	if [ -n "$$failed" ]; then echo "failed:$$failed"; exit 1; fi
 
 .PHONY: clean

@@ -36,8 +36,8 @@ func apiRoute(r *config.Route) api.Route {
 	}
 	for _, f := range r.FilterChain() {
 		result.Filters = append(result.Filters, f.Key)
-		if limit, ok := f.Config.(ratelimit.Options); ok {
-			result.RateLimit = new(api.RateLimit(limit))
+		if limits, ok := f.Config.(ratelimit.Limits); ok && result.RateLimit == nil {
+			result.RateLimit = &api.RateLimit{RPM: limits[0].RPM + 60*limits[0].RPS, Burst: limits[0].Rate().Burst}
 		}
 	}
 	rule := &r.Rewrite

@@ -26,6 +26,7 @@ import (
 	"github.com/grayfed/grayfed/edge/logging"
 	"github.com/grayfed/grayfed/edge/observe"
 	"github.com/grayfed/grayfed/edge/preview"
+	"github.com/grayfed/grayfed/edge/quota"
 	"github.com/grayfed/grayfed/edge/release"
 	"github.com/grayfed/grayfed/edge/releasetag"
 	"github.com/grayfed/grayfed/edge/reload"
@@ -73,6 +74,7 @@ type Edge struct {
 	monitor       *health.Monitor
 	gateway       *gateway.Gateway
 	filters       *filter.Host
+	quotas        *quota.Store
 	forwarder     *forward.Forwarder
 	upstreams     *dns.Resolver
 	config        *reload.Reloader
@@ -118,6 +120,7 @@ func New(ctx context.Context, opts Options) (*Edge, error) {
 		e.newForwarder,
 		e.newPreviews,
 		e.newGateway,
+		e.newQuotas,
 		e.openDataListeners,
 		e.openPeerListener,
 		e.openAdmin,
@@ -195,6 +198,7 @@ func (e *Edge) Run(ctx context.Context) error {
 	g.start(&running, "catalog", e.followCatalog)
 	g.start(&running, "consistency check", e.consistency.Run)
 	g.start(&running, "filters", e.filters.Run)
+	g.start(&running, "quotas", e.quotas.Run)
 	g.start(&running, "documents", e.config.Run)
 	g.start(&running, "last good documents", e.config.RetrySaving)
 	if e.workspaces != nil {

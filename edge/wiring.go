@@ -36,6 +36,7 @@ func (e *Edge) onMemberChange(edge federation.Edge, gone bool) {
 func (e *Edge) onGossipedEdge(edge federation.Edge) {
 	if changed, lasted := e.members.Observe(edge); changed {
 		e.forwarder.SetZoneDead(edge.Zone, e.members.IsZoneDead(edge.Zone))
+		e.quotas.SetEdges(e.members.Serving())
 		e.edgeEvent(edge, lasted)
 	}
 	if e.failover != nil {
@@ -105,6 +106,7 @@ func (e *Edge) followCatalog(ctx context.Context) error {
 			status := e.registry.Status()
 			e.members.SetEtcdReachable(status.Synced && status.StaleSince.IsZero())
 			e.members.Expire()
+			e.quotas.SetEdges(e.members.Serving())
 			e.addresses.Update()
 			e.gossip.SetJoinAddresses(e.members.JoinAddresses())
 			e.forwarder.Refresh(now)

@@ -61,12 +61,12 @@ var mayImport = map[string][]string{
 	"edge/breaker":       {"edge/exchange", "federation", "github.com/sony/gobreaker/v2"},
 	"edge/admission":     {"federation", "federation/wait"},
 	"edge/observe":       {"edge/exchange", "federation", "federation/wait"},
-	"edge/config":        {"federation", "federation/rollout", "edge/route", "edge/exchange", "edge/filter", "edge/filter/*", "edge/filter/auth/*", "edge/forward/policy", "edge/balance", "edge/breaker", "edge/admission", "go.yaml.in/yaml/v3"},
+	"edge/config":        {"federation", "federation/rollout", "edge/route", "edge/exchange", "edge/filter", "edge/filter/*", "edge/filter/auth/*", "edge/forward/policy", "edge/balance", "edge/breaker", "edge/admission", "edge/quota", "go.yaml.in/yaml/v3"},
 	"edge/api":           {"federation", "federation/rollout"},
 	// What a program does beside serving: it speaks the API alone.
 	"edge/api/registrar":  {"edge/api", "federation"},
 	"edge/admin":          {"federation/rollout", "edge/api", "edge/certs", "edge/config", "edge/workspace", "edge/exchange", "edge/codec", "edge/http1", "edge/listen", "edge/socket", "federation", "federation/guard", "registry", "github.com/gorilla/mux", "golang.org/x/time/rate"},
-	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "edge/forward/policy", "failover", "failover/*"},
+	"edge":                {"federation", "federation/*", "registry", "registry/*", "edge/*", "edge/filter/*", "edge/forward/policy", "edge/quota/redis", "failover", "failover/*"},
 	"failover":            {"federation"},
 	"failover/consul":     {"failover", "federation", "federation/wait", "github.com/hashicorp/consul/api"},
 	"failover/dnsserver":  {"failover", "federation", "federation/wait", "federation/clients", "federation/guard", "github.com/miekg/dns", "golang.org/x/net/ipv4", "golang.org/x/net/ipv6"},
@@ -106,7 +106,13 @@ var mayImport = map[string][]string{
 	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
 	// Protected routes, for the tests of methods.
 	"edge/filter/auth/methodtest": {"federation", "edge/*", "edge/filter/auth", "edge/gateway/gatewaytest"},
+	// Quotas: the buckets of an edge, and the filters that use them.
+	"edge/quota":              {"federation", "federation/wait", "edge/codec", "edge/exchange", "edge/filter"},
+	"edge/quota/redis":        {"edge/quota", "github.com/redis/go-redis/v9"},
+	"edge/filter/ratelimit":   {"federation", "edge/codec", "edge/exchange", "edge/filter", "edge/quota"},
+	"edge/filter/concurrency": {"federation", "edge/exchange", "edge/filter", "edge/quota"},
 	// Real agents for the tests of others.
+	"edge/quota/redis/redistest": {"chaos/lab/freeport"},
 	"registry/etcdtest":          {"go.etcd.io/etcd/server/v3/embed", "go.uber.org/zap"},
 	"failover/consul/consultest": {"github.com/hashicorp/consul/api"},
 	"edge/filter/auth/authtest":  {"github.com/zitadel/oidc/v3", "github.com/go-jose/go-jose/v4", "golang.org/x/oauth2"},

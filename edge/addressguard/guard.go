@@ -178,7 +178,7 @@ func MachineAddresses() ([]netip.Addr, error) {
 	return list, nil
 }
 
-// storeListeners returns the ports of etcd and Consul, on every address: other machines run them
+// storeListeners returns the ports of etcd, Consul and Redis, on every address: other machines run them
 // as well, and listen on addresses that this edge does not know. Ports that are usually shared are
 // denied only where they are configured by IP address.
 func (g *Guard) storeListeners() map[netip.AddrPort]string {
@@ -210,6 +210,11 @@ func (g *Guard) storeListeners() map[netip.AddrPort]string {
 		add("Consul", g.Bootstrap.Consul.Address)
 		for _, port := range [...]string{"8300", "8301", "8302", "8500", "8501", "8502", "8503", "8600"} {
 			add("Consul", "http://:"+port)
+		}
+	}
+	if redis := g.Bootstrap.Redis; redis != nil {
+		for _, address := range redis.Addresses {
+			add("Redis", "redis://"+address)
 		}
 	}
 	return listeners

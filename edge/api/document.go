@@ -76,7 +76,7 @@ type Match struct {
 	Present *bool  `json:"present,omitempty"`
 }
 
-// RateLimit is a token bucket.
+// RateLimit is the token bucket of a route's first limit. The route's settings have all of them.
 type RateLimit struct {
 	RPM   int `json:"rpm"`
 	Burst int `json:"burst"`

@@ -57,7 +57,9 @@ type Bootstrap struct {
 	Health       Health
 	Upstream     Upstream
 	Shutdown     Shutdown
-	// Failover, Consul and DNS are nil if their sections are absent.
+	Quotas       Quotas
+	// Redis, Failover, Consul and DNS are nil if their sections are absent.
+	Redis    *Redis
 	Failover *Failover
 	Consul   *Consul
 	DNS      *DNS
@@ -159,6 +161,7 @@ func (b *Bootstrap) decode(o *object) {
 	o.section("health", "How the edge decides whether endpoints are healthy.", b.Health.decode)
 	o.section("upstream", "Connections to endpoints.", b.Upstream.decode)
 	o.section("shutdown", "What happens after SIGTERM.", b.Shutdown.decode)
+	b.decodeQuotas(o)
 	b.decodeReach(o)
 	b.decodeFailover(o)
 	o.planned("tls", "tracing", "otel")
@@ -173,6 +176,7 @@ func (b *Bootstrap) Validate() error {
 	b.Etcd.validate(&e)
 	b.Gossip.validate(&e)
 	b.Upstream.TLS.validate(&e, "upstream.tls")
+	b.Redis.validate(&e)
 	b.validateZones(&e)
 	b.validateFailover(&e)
 	b.validatePreview(&e)

@@ -107,6 +107,13 @@ func TestEverySettingIsRead(t *testing.T) {
 		Upstream: config.Upstream{ConnectTimeout: 100 * time.Millisecond, MaxConnections: 64, IdleTimeout: 10 * time.Second, TLS: config.UpstreamTLS{
 			TLSFiles: config.TLSFiles{CAFile: in("up.pem"), CertFile: in("edge.crt"), KeyFile: in("edge.key")}, ServerName: "users.internal",
 		}},
+		Quotas: config.Quotas{MaxKeys: 5000},
+		Redis: &config.Redis{
+			Addresses: []string{"10.0.0.7:26379", "10.0.1.7:26379"}, Database: 2, Username: "grayfed", PasswordFile: "testdata/accepted/redis.password",
+			Sentinel: &config.Sentinel{Master: "quotas", Username: "watcher", PasswordFile: "testdata/accepted/sentinel.password"},
+			TLS:      &config.TLSFiles{CAFile: "testdata/accepted/ca.pem"}, KeyFile: "testdata/accepted/redis.key", Prefix: "prod:",
+			Timeout: 50 * time.Millisecond, DialTimeout: 2 * time.Second,
+		},
 		Shutdown: config.Shutdown{Delay: 20 * time.Second, DrainTimeout: 10 * time.Second},
 		Failover: &config.Failover{
 			Role: "standby", Weight: 100, CheckInterval: 250 * time.Millisecond, ConsecutiveChecks: 4,

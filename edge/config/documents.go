@@ -197,6 +197,9 @@ func (b *setBuilder) finish(previous *route.Table) (*Documents, error) {
 // seal builds the route table of a sorted set. A previous table makes that faster.
 func (b *setBuilder) seal(previous *route.Table) (_ *Documents, err error) {
 	d := b.set
+	if err := checkSharedLimits(d.Routes); err != nil {
+		return nil, err
+	}
 	if d.sources != nil {
 		d.links = new(b.links)
 	}

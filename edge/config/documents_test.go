@@ -44,7 +44,7 @@ func TestBareListMeansWhatItSays(t *testing.T) {
 			ID: "api-v1-users", Path: "/api/v1/users/**", Methods: []string{"GET", "POST"}, Service: "users-svc:8080",
 		},
 		Upstream: config.UpstreamRef{Kind: config.UpstreamDNS, Text: "http://users-svc:8080", Host: "users-svc", Port: 8080, Protocol: federation.HTTP1},
-		Filters:  []config.Filter{{Key: "rate_limit", Config: ratelimit.Options{RPM: 1000, Burst: 200}}},
+		Filters:  []config.Filter{{Key: "rate_limit", Config: ratelimit.Limits{{RPM: 1000, Burst: 200, Scope: "local"}}}},
 		Timeouts: config.Timeouts{TLS: 5 * time.Second, Idle: time.Minute, Request: 15 * time.Second},
 		Retries:  config.Retries{Attempts: 1, RetryOn: []string{"gateway-error", "reset", "timeout"}},
 		File:     "testdata/accepted/bare-list.yaml",
@@ -86,7 +86,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		Connect: 100 * time.Millisecond, TLS: 300 * time.Millisecond, ResponseHeader: time.Second, PerTry: 2 * time.Second, Request: 10 * time.Second,
 	}
 	if users.Timeouts != timeouts || !reflect.DeepEqual(users.Retries, config.Retries{Attempts: 2, RetryOn: []string{"gateway-error", "reset"}}) ||
-		!reflect.DeepEqual(users.Hash, []policy.HashKey{{Cookie: "session"}, {ClientIP: true}}) || users.Filters[0].Config != (ratelimit.Options{RPM: 60}) {
+		!reflect.DeepEqual(users.Hash, []policy.HashKey{{Cookie: "session"}, {ClientIP: true}}) || !reflect.DeepEqual(users.Filters[0].Config, ratelimit.Limits{{RPM: 60, Scope: "local"}}) {
 		t.Errorf("policies: %+v", users)
 	}
 	for id, upstream := range map[string]struct {

@@ -4,16 +4,18 @@ import (
 	"slices"
 
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/filter/addresses"
 	"github.com/grayfed/grayfed/edge/filter/cors"
-	"github.com/grayfed/grayfed/edge/filter/ratelimit"
 )
 
 // routeFilters lists a route's filters in the order in which they run. To add a filter, add
 // one line. The rewrite filter has three keys and follows the others; see FilterChain.
 var routeFilters = []func(*setBuilder, *draft){
 	filterKey[cors.Options]("cors", "Lets web pages of other origins call the route; the edge answers their preflights."),
+	filterKey[addresses.Options]("addresses", "Allows and denies clients by their IP address; others get 403."),
 	(*setBuilder).readAuth,
-	filterKey[ratelimit.Options]("rate_limit", "Limits the route's request rate on each edge; excess requests get 429.", "key", "shared"),
+	(*setBuilder).readRateLimits,
+	(*setBuilder).readConcurrencyLimits,
 }
 
 // Filter is a filter's settings, and the route's key that they were read from.

@@ -1,15 +1,20 @@
 package config_test
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/rewrite"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
@@ -106,16 +111,11 @@ func writeOut(t *testing.T, d *config.Documents) []byte {
 			spec["hash"] = r.Hash
 		}
 		for _, f := range r.Filters {
-			keys := m{}
-			for field, value := range reflect.ValueOf(f.Config).Fields() {
-				if !value.IsZero() || field.Tag.Get("default") != "" {
-					keys[field.Tag.Get("key")] = value.Interface()
-					if d, ok := value.Interface().(time.Duration); ok {
-						keys[field.Tag.Get("key")] = d.String()
-					}
-				}
+			written := settingsOf(reflect.ValueOf(f.Config))
+			if before, ok := spec[f.Key].([]any); ok { // limits before and after auth
+				written = append(before, written.([]any)...)
 			}
-			spec[f.Key] = keys
+			spec[f.Key] = written
 		}
 		rewritten(spec, &r.Rewrite)
 		add(config.KindRoute, r.ID, spec)
@@ -216,4 +216,31 @@ func FuzzBootstrap(f *testing.F) {
 			t.Fatalf("accepted, but: %v", err)
 		}
 	})
+}
+
+// settingsOf returns a filter's settings as a user would write them.
+func settingsOf(v reflect.Value) any {
+	switch value := v.Interface().(type) {
+	case filter.Secret:
+		return value.Name
+	case time.Duration, netip.Prefix:
+		return fmt.Sprint(value)
+	}
+	if v.Kind() == reflect.Slice {
+		list := []any{}
+		for i := range v.Len() {
+			list = append(list, settingsOf(v.Index(i)))
+		}
+		return list
+	}
+	if v.Kind() != reflect.Struct {
+		return v.Interface()
+	}
+	keys := map[string]any{}
+	for field, value := range v.Fields() {
+		if !value.IsZero() || field.Tag.Get("default") != "" {
+			keys[cmp.Or(field.Tag.Get("key"), strings.ToLower(field.Name))] = settingsOf(value)
+		}
+	}
+	return keys
 }

@@ -40,6 +40,7 @@ type Route struct {
 	upstream place
 	// authenticators are the documents that the key auth names, in its order.
 	authenticators []*decoded
+	sharedLimits   []sharedLimit
 	// These are derived once, because each activation reads them for all routes.
 	forwarding    policy.Forwarding
 	filterConfigs []filter.Config // of FilterChain

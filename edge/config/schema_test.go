@@ -70,7 +70,7 @@ func TestSchemasAcceptWhatTheDecoderAccepts(t *testing.T) {
 func TestSchemasRefuseMistakes(t *testing.T) {
 	beyond := []string{
 		"bomb.yaml", "cycle.yaml", "duplicates.yaml", "empty.yaml", "syntax.yaml", "syntax-later.yaml", // no values to validate
-		"failover-primary.yaml", "reach-peer.yaml", "reach-without-peer.yaml",
+		"failover-primary.yaml", "reach-peer.yaml", "reach-without-peer.yaml", "quotas-shared.yaml",
 	}
 	process, documents := compile(t, config.BootstrapSchema()), compile(t, config.DocumentsSchema())
 	for _, file := range cases(t, "problems") {

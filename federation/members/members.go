@@ -175,6 +175,19 @@ func (s *Set) IsIsolated() bool {
 	return len(others) > 0 && !slices.ContainsFunc(others, isAlive)
 }
 
+// Serving returns how many edges get requests from clients: this one, the live ones that are not
+// out of DNS, and those that gossip has not seen yet.
+func (s *Set) Serving() int {
+	n := 1
+	for _, e := range s.All() {
+		inDNS := e.DNSEntry.Role == "" || e.EntryState == federation.EntryInService
+		if e.ID != s.self && (isAlive(e) && inDNS || e.Status == federation.EdgeUnknown) {
+			n++
+		}
+	}
+	return n
+}
+
 func isAlive(e federation.Edge) bool {
 	return e.Status == federation.EdgeAlive || e.Status == federation.EdgeSuspect
 }

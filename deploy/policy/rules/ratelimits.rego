@@ -5,8 +5,14 @@ package main
 deny contains finding("rate-limit", route, problem) if {
 	some route in routes
 	not is_internal(canonical_host(field(route.spec, "host", "")))
-	not is_number(field(route.spec, ["rate_limit", "rpm"], null))
+	not has_rate_limit(route)
 	problem := "is public and has no rate limit; set rate_limit.rpm, or add its host to internal_hosts in the policy settings"
+}
+
+has_rate_limit(route) if {
+	some limit in as_list(field(route.spec, "rate_limit", []))
+	some unit in ["rpm", "rps"]
+	is_number(limit[unit])
 }
 
 is_internal(host) if {

@@ -9,6 +9,13 @@ test_public_routes_need_a_rate_limit if {
 	}
 }
 
+test_every_form_of_a_rate_limit_counts if {
+	every limit in [{"rps": 1}, [{"rpm": 1, "key": "client_ip"}]] {
+		denied([a_route({"rate_limit": limit})], with_internal_hosts) == set()
+	}
+	denied([a_route({"rate_limit": []})], with_internal_hosts) == {"rate-limit Route/r"}
+}
+
 test_a_route_without_a_host_is_public if {
 	"rate-limit Route/r" in denied([{"id": "r", "upstream": "users"}], with_internal_hosts)
 }

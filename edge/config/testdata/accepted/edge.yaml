@@ -66,6 +66,18 @@ health:
   panic_threshold: 30
 upstream: { connect_timeout: 100ms, max_connections: 64, idle_timeout: 10s, tls: { ca_file: up.pem, cert_file: edge.crt, key_file: edge.key, server_name: users.internal } }
 shutdown: { delay: 20s, drain_timeout: 10s }
+quotas: { max_keys: 5000 }
+redis:
+  addresses: ["10.0.0.7:26379", "10.0.1.7:26379"]
+  sentinel: { master: quotas, username: watcher, password_file: sentinel.password }
+  database: 2
+  username: grayfed
+  password_file: redis.password
+  tls: { ca_file: ca.pem }
+  key_file: redis.key
+  prefix: "prod:"
+  timeout: 50ms
+  dial_timeout: 2s
 failover:
   role: standby
   weight: 100

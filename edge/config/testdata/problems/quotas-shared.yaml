@@ -1,0 +1,3 @@
+- { id: a, path: /a, upstream: "http://a.test", rate_limit: { name: plan, shared: true, rps: 5 }, concurrency_limit: { name: plan, shared: true, max: 1 } }
+- { id: b, path: /b, upstream: "http://a.test", rate_limit: { name: plan, shared: true, rps: 5, cost: 2 } }
+- { id: c, path: /c, upstream: "http://a.test", rate_limit: { name: plan, shared: true, rps: 6 }, concurrency_limit: { name: plan, shared: true, max: 2 } }

@@ -1,0 +1,9 @@
+- { id: a, path: /a, upstream: "http://a.test", rate_limit: { rpm: 1, rps: 1, key: cookie } }
+- { id: b, path: /b, upstream: "http://a.test", rate_limit: [{ rps: 0 }, { rps: 1 }] }
+- { id: c, path: /c, upstream: "http://a.test", rate_limit: { rps: 1, key: [path, "claim sub"], scope: zone } }
+- { id: d, path: /d, upstream: "http://a.test", rate_limit: { rps: 5, cost: 6, shared: true } }
+- { id: e, path: /e, upstream: "http://a.test", rate_limit: { rps: 5, cost: free, key: [path, "header content-length"] } }
+- { id: f, path: /f, upstream: "http://a.test", rate_limit: { rps: 5, cost: { header: "x cost" }, name: 'a"b' } }
+- { id: g, path: /g, upstream: "http://a.test", concurrency_limit: [{ max: 0 }, { name: b, key: api_key }] }
+- { id: h, path: /h, upstream: "http://a.test", addresses: {} }
+- { id: i, path: /i, upstream: "http://a.test", addresses: { allow: [10.0.0.1/8], deny: [nowhere], deny_file: ../passwd } }
