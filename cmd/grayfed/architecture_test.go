@@ -96,6 +96,8 @@ var mayImport = map[string][]string{
 	"federation/members":  {"federation"},
 	// The check of an edge's views against those of its siblings.
 	"federation/consistency": {"federation", "federation/wait"},
+	// The login verifies ID tokens as the method jwt does.
+	"edge/filter/auth/oidc": {"federation", "federation/wait", "edge/exchange", "edge/identity", "edge/route", "edge/filter", "edge/filter/auth", "edge/filter/auth/jwt", "golang.org/x/crypto/chacha20poly1305"},
 	// Tokens are verified by jwx.
 	"edge/filter/auth/jwt": {"federation", "federation/wait", "edge/exchange", "edge/codec", "edge/identity", "edge/filter", "edge/filter/auth", "github.com/lestrrat-go/jwx/v3"},
 	// Previews, on edges and on laptops.

@@ -12,6 +12,7 @@ import (
 	"github.com/grayfed/grayfed/edge/filter/auth"
 	"github.com/grayfed/grayfed/edge/filter/auth/apikey"
 	"github.com/grayfed/grayfed/edge/filter/auth/jwt"
+	"github.com/grayfed/grayfed/edge/filter/auth/oidc"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -19,7 +20,7 @@ import (
 var authMethods = []authMethod{
 	methodKey[jwt.Options]("jwt", "Checks JSON Web Tokens."),
 
-	// methodKey[oidc.Options]("oidc", ...),
+	methodKey[oidc.Options]("oidc", "Logs browsers in at an OpenID Connect provider."),
 
 	methodKey[apikey.Options]("api_keys", "Checks API keys against their hashes."),
 }

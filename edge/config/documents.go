@@ -208,7 +208,7 @@ func (b *setBuilder) seal(previous *route.Table) (_ *Documents, err error) {
 	}
 	d.linkWarnings = b.warnings
 	if len(b.authenticators) > 0 {
-		b.warnings = slices.Concat(b.warnings, d.protectionWarnings())
+		b.warnings = slices.Concat(b.warnings, d.protectionWarnings(), d.loginWarnings())
 	}
 	slices.SortStableFunc(b.warnings, comparePositions)
 	d.Warnings, d.Hash = slices.Concat(d.Warnings, b.warnings), b.digest.String()

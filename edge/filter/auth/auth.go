@@ -230,6 +230,11 @@ func (g *guard) Response(r *filter.Request) {
 		}
 		r.Response.Header.Add(field.Name, field.Value)
 	}
+	for i := range g.methods {
+		if m := g.methods[i].responding; m != nil {
+			m.Respond(r)
+		}
+	}
 }
 
 // The replies say nothing of why credentials were refused, so they help no attacker.

@@ -71,6 +71,7 @@ type sharedMethod struct {
 	Description
 	name       string
 	forwarding ForwardingMethod // nil if the method is none
+	responding RespondingMethod // likewise
 	results    [Accepted + 1]prometheus.Counter
 }
 
@@ -85,6 +86,7 @@ func (a *Authenticator) share(host *filter.Host) (*sharedMethod, error) {
 		}
 		m := &sharedMethod{Method: method, Description: method.Describe(), name: a.Name}
 		m.forwarding, _ = method.(ForwardingMethod)
+		m.responding, _ = method.(RespondingMethod)
 		for outcome, label := range outcomeLabels {
 			m.results[outcome] = metricsOf(host).results.WithLabelValues(a.Name, label)
 		}

@@ -36,6 +36,12 @@ type ForwardingMethod interface {
 	Forward(r *filter.Request, accepted bool)
 }
 
+// RespondingMethod is a method that changes responses.
+type RespondingMethod interface {
+	// Respond runs for each method of the route and each response, also if Authenticate has not.
+	Respond(r *filter.Request)
+}
+
 // Description is what the filter must know of a method.
 type Description struct {
 	// Scheme is the challenge in WWW-Authenticate, such as "Bearer", or "". The filter adds the parameters.
