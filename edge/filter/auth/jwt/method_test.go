@@ -107,6 +107,29 @@ func TestPlacesOfTheToken(t *testing.T) {
 	}
 }
 
+func TestOnlyACheckedCookiePasses(t *testing.T) {
+	first, second := newSigner("first", "HS256"), newSigner("second", "HS256")
+	var authenticators []*auth.Authenticator
+	for _, s := range []signer{first, second} {
+		o := withFile(jwks(s.jwk()))
+		o.Cookie = "token"
+		authenticators = append(authenticators, &auth.Authenticator{Name: s.id, Method: o})
+	}
+	rig, origin := newRig(t, withFile(jwks(first.jwk())))
+	authenticators = append(authenticators, &auth.Authenticator{Name: "third", Method: withFile(jwks(first.jwk()))})
+	c := gatewaytest.UsersConfig(federation.Permissive)
+	c.Routes[0].Filters = []filter.Config{auth.Options{Any: []string{"first", "second", "third"}, Authenticators: authenticators}}
+	rig.Configure(c)
+	rig.Ask("GET", path, "Cookie: token="+second.token()).Expect(t, 200, "")
+	if !strings.Contains(origin.Last(), second.token()) {
+		t.Error("the first authenticator has removed the cookie that the second accepted")
+	}
+	rig.Ask("GET", path, "Cookie: token=forged", "Authorization: Bearer "+first.token()).Expect(t, 200, "")
+	if strings.Contains(origin.Last(), "Cookie") {
+		t.Errorf("the upstream got %s", origin.Last())
+	}
+}
+
 func TestCachedTokenExpires(t *testing.T) {
 	s := newSigner("key-1", "ES256")
 	m, token := corpusMethod(s), s.token("exp", "1800000010")

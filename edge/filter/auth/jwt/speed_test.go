@@ -63,7 +63,8 @@ func TestCachedTokenDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// compare runs two functions in turns, and returns the median of their times in nanoseconds.
+// compare runs two functions in turns, and returns their typical times in nanoseconds. It takes the
+// median of the differences within a turn, which a busy machine disturbs least.
 func compare(b *testing.B, batch int, floor, subject func(i int)) (floorTime, subjectTime float64) {
 	var times [2][]float64
 	b.ReportAllocs()
@@ -79,10 +80,14 @@ func compare(b *testing.B, batch int, floor, subject func(i int)) (floorTime, su
 			times[side] = append(times[side], float64(time.Since(start))/float64(batch))
 		}
 	}
+	for i, floor := range times[0] {
+		times[1][i] -= floor
+	}
 	slices.Sort(times[0])
 	slices.Sort(times[1])
 	b.ReportMetric(0, "ns/op") // it would be the sum of both
-	return times[0][len(times[0])/2], times[1][len(times[1])/2]
+	middle := len(times[0]) / 2
+	return times[0][middle], times[0][middle] + times[1][middle]
 }
 
 // BenchmarkCached measures what the filter auth adds to a request whose token is in the cache, with
@@ -107,14 +112,17 @@ func BenchmarkCached(b *testing.B) {
 	}
 }
 
-// BenchmarkUncached compares the whole check of a new token, including its entry in a full cache, with
-// only the hash and the signature check of package crypto. The goal is a ratio of at least 0.9.
+// BenchmarkUncached compares the whole check of a token with only the hash and the signature check of
+// package crypto. The goal is a ratio of at least 0.9. With a cache, the token is also put into the full cache.
 func BenchmarkUncached(b *testing.B) {
-	for _, algorithm := range []string{"ES256", "RS256"} {
-		b.Run(algorithm, func(b *testing.B) {
+	for _, name := range []string{"ES256", "ES256+cache", "RS256", "RS256+cache"} {
+		b.Run(name, func(b *testing.B) {
+			algorithm, caching := strings.CutSuffix(name, "+cache")
 			s := newSigner("key-1", algorithm)
 			o := withFile(jwks(s.jwk()))
-			o.CacheMiB = 1
+			if o.CacheMiB = 0; caching {
+				o.CacheMiB = 1
+			}
 			m, r := build(o), bearing("", now)
 			const users = 1000 // more than the cache holds
 			var tokens [users]string
@@ -124,7 +132,7 @@ func BenchmarkUncached(b *testing.B) {
 				dot := strings.LastIndexByte(tokens[i], '.')
 				inputs[i], signatures[i] = []byte(tokens[i][:dot]), must(base64.RawURLEncoding.DecodeString(tokens[i][dot+1:]))
 			}
-			floor, whole := compare(b, 20, func(i int) {
+			floor, whole := compare(b, 10, func(i int) {
 				digest, signature, valid := sha256.Sum256(inputs[i%users]), signatures[i%users], false
 				switch key := s.key.(type) {
 				case *rsa.PrivateKey:
