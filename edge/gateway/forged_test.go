@@ -69,8 +69,8 @@ func (f *forger) signature() string {
 		return real[:at] + f.pick(strings.Split(strings.ReplaceAll("0123456789abcdefABCDEF.-_", real[at:at+1], ""), "")...) + real[at+1:]
 	case 1:
 		return real[:at]
-	case 2:
-		return real[:at] + f.pick("0", "a", ".") + real[at:]
+	case 2: // not in front: a name, a dot and a real signature are a real token
+		return real[:max(at, 1)] + f.pick("0", "a", ".") + real[max(at, 1):]
 	case 3:
 		return map[string]string{"edge": "signed.", "signed": "edge."}[kind] + rest
 	case 4:
