@@ -106,6 +106,8 @@ var mayImport = map[string][]string{
 	"edge/preview/client": {"edge/api", "edge/preview/wire", "github.com/coder/websocket", "golang.org/x/time/rate"},
 	// The status of a release, for people.
 	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
+	// Methods of authentication that need a library.
+	"edge/filter/auth/basic": {"federation", "edge/exchange", "edge/identity", "edge/filter", "edge/filter/auth", "golang.org/x/crypto/bcrypt"},
 	// Protected routes, for the tests of methods.
 	"edge/filter/auth/methodtest": {"federation", "edge/*", "edge/filter/auth", "edge/gateway/gatewaytest"},
 	// Quotas: the buckets of an edge, and the filters that use them.
