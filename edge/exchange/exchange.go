@@ -225,6 +225,8 @@ type Conn struct {
 	Remote netip.AddrPort // the peer, or the client that PROXY protocol names
 	Local  netip.AddrPort
 	TLS    *tls.ConnectionState // nil on cleartext
+	// CertificateRequested is whether the listener has asked the client for a certificate.
+	CertificateRequested bool
 }
 
 // Interim sends an interim response (103 Early Hints) ahead of the final one.

@@ -49,7 +49,7 @@ func (l *Listener) handshake(conn *net.TCPConn, info *exchange.Conn) (net.Conn, 
 			return nil, nil
 		}
 		state := secure.ConnectionState()
-		info.TLS, ready = &state, secure
+		info.TLS, info.CertificateRequested, ready = &state, l.opts.TLS.ClientAuth != tls.NoClientCert, secure
 		if state.NegotiatedProtocol == protocolHTTP2 {
 			codec = l.opts.HTTP2
 		}
