@@ -11,7 +11,10 @@ import (
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/auth"
 	"github.com/grayfed/grayfed/edge/filter/auth/apikey"
+	"github.com/grayfed/grayfed/edge/filter/auth/basic"
+	"github.com/grayfed/grayfed/edge/filter/auth/introspection"
 	"github.com/grayfed/grayfed/edge/filter/auth/jwt"
+	"github.com/grayfed/grayfed/edge/filter/auth/mtls"
 	"github.com/grayfed/grayfed/edge/filter/auth/oidc"
 	"github.com/grayfed/grayfed/federation"
 )
@@ -23,6 +26,9 @@ var authMethods = []authMethod{
 	methodKey[oidc.Options]("oidc", "Logs browsers in at an OpenID Connect provider."),
 
 	methodKey[apikey.Options]("api_keys", "Checks API keys against their hashes."),
+	methodKey[basic.Options]("basic", "Checks user names and passwords, as HTTP basic sends them."),
+	methodKey[mtls.Options]("mtls", "Checks the names in the client certificate that the listener has verified."),
+	methodKey[introspection.Options]("introspection", "Asks an OAuth2 server about bearer tokens."),
 }
 
 type authMethod struct {
