@@ -39,15 +39,14 @@ func NewRig(t testing.TB, filters ...filter.Config) *gatewaytest.Rig {
 		fmt.Fprintf(w, "Body: %s\r\n", body)
 	}))
 	t.Cleanup(upstream.Close)
-	host, log := filter.NewHost(filter.HostOptions{}), new(gatewaytest.LogBuffer)
+	log := new(gatewaytest.LogBuffer)
 	accessLog, err := observe.NewAccessLog(observe.AccessLogOptions{Output: log, Query: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	rig := gatewaytest.NewRig(t, func(o *gatewaytest.Options) { o.Gateway.Host, o.Gateway.AccessLog = host, accessLog })
+	rig := gatewaytest.NewRig(t, func(o *gatewaytest.Options) { o.Gateway.AccessLog = accessLog })
 	rig.Log = log
 	rig.Run(accessLog.Run)
-	rig.Run(host.Run)
 	config := gatewaytest.UsersConfig(federation.Strict)
 	config.Routes[0].Filters = filters
 	rig.Configure(config)
