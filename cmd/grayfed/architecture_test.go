@@ -107,7 +107,8 @@ var mayImport = map[string][]string{
 	// The status of a release, for people.
 	"cmd/grayfed/releaseview": {"edge/api", "federation/rollout"},
 	// Methods of authentication that need a library.
-	"edge/filter/auth/basic": {"federation", "edge/exchange", "edge/identity", "edge/filter", "edge/filter/auth", "golang.org/x/crypto/bcrypt"},
+	"edge/filter/auth/basic":    {"federation", "edge/exchange", "edge/identity", "edge/filter", "edge/filter/auth", "golang.org/x/crypto/bcrypt"},
+	"edge/filter/auth/external": {"federation", "edge/codec", "edge/exchange", "edge/grpcwire", "edge/identity", "edge/filter", "edge/filter/auth", "google.golang.org/protobuf"},
 	// Protected routes, for the tests of methods.
 	"edge/filter/auth/methodtest": {"federation", "edge/*", "edge/filter/auth", "edge/gateway/gatewaytest"},
 	// Quotas: the buckets of an edge, and the filters that use them.

@@ -12,6 +12,7 @@ import (
 	"github.com/grayfed/grayfed/edge/filter/auth"
 	"github.com/grayfed/grayfed/edge/filter/auth/apikey"
 	"github.com/grayfed/grayfed/edge/filter/auth/basic"
+	"github.com/grayfed/grayfed/edge/filter/auth/external"
 	"github.com/grayfed/grayfed/edge/filter/auth/introspection"
 	"github.com/grayfed/grayfed/edge/filter/auth/jwt"
 	"github.com/grayfed/grayfed/edge/filter/auth/mtls"
@@ -29,6 +30,7 @@ var authMethods = []authMethod{
 	methodKey[basic.Options]("basic", "Checks user names and passwords, as HTTP basic sends them."),
 	methodKey[mtls.Options]("mtls", "Checks the names in the client certificate that the listener has verified."),
 	methodKey[introspection.Options]("introspection", "Asks an OAuth2 server about bearer tokens."),
+	methodKey[external.Options]("external", "Lets an authorization service decide, by HTTP or gRPC."),
 }
 
 type authMethod struct {

@@ -143,14 +143,19 @@ func (g *guard) authorize(r *filter.Request) (reason string) {
 func (g *guard) Decided(r *filter.Request) *filter.LocalReply {
 	s := filter.State[state](r)
 	g.removeParameters(r)
+	setsAny := false
 	for i := range g.methods {
 		m, accepted := &g.methods[i], s.identities[i] != nil
+		setsAny = setsAny || accepted && m.SetsAnyHeader
 		if m.forwarding != nil {
 			m.forwarding.Forward(r, accepted)
 		}
 		if m.isReplaced || !accepted && m.CredentialHeader != "" && !g.hasChecked(s, m.CredentialHeader) {
 			r.Request.Header.DelLike(m.CredentialHeader)
 		}
+	}
+	if setsAny {
+		g.removeClaimHeaders(r, s)
 	}
 	start := r.Request.Header.Len()
 	for i := range g.methods {
@@ -162,6 +167,17 @@ func (g *guard) Decided(r *filter.Request) *filter.LocalReply {
 		}
 	}
 	return nil
+}
+
+// removeClaimHeaders removes the headers for which there is a claim.
+func (g *guard) removeClaimHeaders(r *filter.Request, s *state) {
+	for i := range g.methods {
+		for _, h := range g.methods[i].headers {
+			if id := s.identities[i]; id.Claim(h.claim) != "" || h.claim == "scope" && id.Claim("scp") != "" {
+				r.Request.Header.DelLike(h.header)
+			}
+		}
+	}
 }
 
 func (g *guard) removeParameters(r *filter.Request) {

@@ -54,6 +54,8 @@ type Description struct {
 	CredentialParameter string
 	// UpstreamHeaders are those that Forward may set. They are removed from clients' requests.
 	UpstreamHeaders []string
+	// SetsAnyHeader is whether Forward may also set the header of a claim. The claim then replaces it.
+	SetsAnyHeader bool
 }
 
 // Outcome is a method's judgement of a request.
