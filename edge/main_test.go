@@ -7,6 +7,8 @@ import (
 
 	"go.uber.org/goleak"
 	"google.golang.org/grpc/grpclog"
+
+	"github.com/grayfed/grayfed/edge/quota/redis/redistest"
 )
 
 func TestMain(m *testing.M) {
@@ -20,5 +22,5 @@ func TestMain(m *testing.M) {
 	}
 	// Before anything speaks gRPC: etcd's client does.
 	grpclog.SetLoggerV2(interopLog{grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard)})
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(redistest.Redialer))
 }

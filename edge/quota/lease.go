@@ -66,9 +66,9 @@ func (b *bucket) leaseFor(key *Key) *lease {
 	return l
 }
 
-// bucket returns the copy of the lease's bucket. The caller holds the lock.
+// bucket returns the copy of the lease's bucket, which is kept as long as the lease. The caller holds the lock.
 func (l *lease) bucket() bucket {
-	return bucket{Limit: l.limit, entry: l.shard.entries[l.slot], shard: l.shard, slot: l.slot, now: l.limit.store.now()}
+	return bucket{Limit: l.limit, entry: l.shard.entries.find(l.slot), shard: l.shard, slot: l.slot, now: l.limit.store.now()}
 }
 
 func (b *bucket) takeGlobal(key *Key, cost int64) Decision {

@@ -88,21 +88,20 @@ func (l *Limit) timeFor(tokens int64) time.Duration { return time.Duration(token
 // bucket is one bucket of a limit while its shard is locked.
 type bucket struct {
 	*Limit
-	entry
+	entry *entry
 	shard *shard
 	slot  uint64
 	level level
 	now   time.Duration
 }
 
-func (b *bucket) debt() time.Duration { return max(b.fullAt-b.now, 0) }
+func (b *bucket) debt() time.Duration { return max(b.entry.fullAt-b.now, 0) }
 
 // available returns the whole tokens in the bucket.
 func (b *bucket) available() int64 { return int64(max(b.window-b.debt(), 0) / b.interval) }
 
 func (b *bucket) setDebt(debt time.Duration) {
-	b.fullAt = b.now + min(max(debt, 0), b.window+maxDebt)
-	b.shard.entries[b.slot] = b.entry
+	b.entry.fullAt = b.now + min(max(debt, 0), b.window+maxDebt)
 }
 
 // price returns the debt for cost tokens. To hold one n-th of the rate and of the burst is the

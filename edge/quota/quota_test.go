@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -193,8 +194,41 @@ func TestKeysWithoutRoomAreServedAndLimited(t *testing.T) {
 	})
 }
 
-// TestQuotaFigures measures the memory of keys. The long form also floods the table while keys
-// expire, because deletions can make a map grow.
+func TestEntriesAreLikeAMap(t *testing.T) {
+	seed := rand.Uint64()
+	random := rand.New(rand.NewPCG(seed, 0))
+	var table entries
+	model := make(map[uint64]owner)
+	for range 300 {
+		for range random.IntN(200) {
+			hash, o := random.Uint64()|1, owner{network: uint16(random.Int())}
+			table.add(entry{hash, time.Duration(hash)}, o)
+			model[hash] = o
+		}
+		part, dropped := random.Float64()*1.2, []uint64(nil)
+		table.drop(func(e entry, o owner) bool {
+			if model[e.hash] != o {
+				t.Fatalf("seed %d: an entry has another owner", seed)
+			}
+			if random.Float64() >= part {
+				return false
+			}
+			delete(model, e.hash)
+			dropped = append(dropped, e.hash)
+			return true
+		})
+		for hash := range model {
+			if e := table.find(hash); e == nil || e.fullAt != time.Duration(hash) {
+				t.Fatalf("seed %d: an entry is lost", seed)
+			}
+		}
+		if table.used != len(model) || slices.ContainsFunc(dropped, func(hash uint64) bool { return table.find(hash) != nil }) {
+			t.Fatalf("seed %d: an entry was not dropped", seed)
+		}
+	}
+}
+
+// TestQuotaFigures measures the memory of keys. The long form also floods the table while keys expire.
 func TestQuotaFigures(t *testing.T) {
 	keys, maxKeys := 50_000, DefaultMaxKeys/20
 	if *figures {
@@ -210,7 +244,7 @@ func TestQuotaFigures(t *testing.T) {
 		before, s := heap(), NewStore(Options{MaxKeys: maxKeys})
 		l := s.Limit("", "a", Rate{1, time.Minute, 1}, false)
 		report := func(when string) {
-			used, goal := heap()-before, float64(s.keys.Load())/1e4
+			used, goal := heap()-before, float64(keys)/1e4
 			if t.Logf("%s: %d keys in %.1f MB (goal: %.0f MB)", when, s.keys.Load(), used, goal); used > goal {
 				t.Fail()
 			}
@@ -223,12 +257,12 @@ func TestQuotaFigures(t *testing.T) {
 		if report("one network"); !*figures {
 			return
 		}
-		for n := range 8 * keys {
+		for n := range 3 * keys {
 			if n%1000 == 0 {
-				time.Sleep(250 * time.Second / time.Duration(8*keys/1000))
+				time.Sleep(90 * time.Second / time.Duration(3*keys/1000))
 			}
 			l.Take(keyOf(netip.AddrFrom4([4]byte{byte(n), byte(n >> 8), byte(n >> 16), 0})), 1)
 		}
-		report("after eight times as many from everywhere")
+		report("after three times as many from everywhere")
 	})
 }

@@ -8,8 +8,7 @@ import (
 
 const (
 	shards = 256
-	// sweepEvery is the least time between the sweeps of two shards. A sweep of a full shard
-	// takes about a hundredth of it.
+	// sweepEvery is the least time between the sweeps of two shards.
 	sweepEvery = 10 * time.Millisecond
 )
 
@@ -17,19 +16,11 @@ const (
 // takes no more memory than a short one, and nobody can choose keys that collide.
 type shard struct {
 	mu       sync.Mutex
-	entries  map[uint64]entry  // without pointers, so that the garbage collector skips it
+	entries  entries
 	leases   map[uint64]*lease // of the entries that are in use and global
 	inFlight map[uint64]int    // of concurrency limits
 	global   uint64            // decisions of global limits
-	_        [24]byte          // fills a cache line
-}
-
-// entry is a bucket that is not full. A bucket without an entry is full.
-type entry struct {
-	fullAt time.Duration // since the store's start
-	// The counters of Store.byNetwork and Store.byWorkspace that include this entry.
-	network   uint16
-	workspace uint8
+	_        [40]byte          // fills two cache lines
 }
 
 // level says who shares a bucket. A bucket is never dropped before it is full, because that would
@@ -49,13 +40,12 @@ func (l *Limit) lock(key *Key) (b bucket) {
 	b.Limit = l
 	for swept := false; ; {
 		var buffer [maxSharedName]byte
-		b.slot = maphash.Bytes(s.keySeed, key.name(b.level, &buffer)) ^ l.hash
+		b.slot = maphash.Bytes(s.keySeed, key.name(b.level, &buffer)) ^ l.hash | shards // never 0
 		b.shard = &s.shards[b.slot%shards]
 		b.shard.mu.Lock()
 		// Not the request's start: a client that sends slowly could choose that time.
 		b.now = s.now()
-		var found bool
-		if b.entry, found = b.shard.entries[b.slot]; found {
+		if b.entry = b.shard.entries.find(b.slot); b.entry != nil {
 			return b
 		}
 		if next := s.nextSweep.Load(); !swept && int64(b.now) >= next && s.nextSweep.CompareAndSwap(next, int64(b.now+sweepEvery)) {
@@ -80,25 +70,22 @@ func (l *Limit) lock(key *Key) (b bucket) {
 func (b *bucket) insert(key *Key) bool {
 	s := b.store
 	var buffer [maxSharedName]byte
-	b.entry = entry{fullAt: b.now, network: uint16(maphash.Bytes(s.keySeed, key.name(levelWideNetwork, &buffer)) ^ b.owner), workspace: uint8(b.owner)}
-	network, workspace := &s.byNetwork[b.network], &s.byWorkspace[b.workspace]
+	o := owner{network: uint16(maphash.Bytes(s.keySeed, key.name(levelWideNetwork, &buffer)) ^ b.owner), workspace: uint8(b.owner)}
+	network, workspace := &s.byNetwork[o.network], &s.byWorkspace[o.workspace]
 	room := (int64(s.opts.MaxKeys) - s.keys.Load()) << b.level
 	// The configuration bounds the number of buckets that belong to a whole limit.
 	if b.level < levelLimit && len(key.value) > 0 && (int64(network.Load()) >= 2*room || int64(workspace.Load()) >= 8*room) {
 		return false
 	}
-	s.count(b.entry, 1)
-	if b.shard.entries == nil {
-		b.shard.entries = make(map[uint64]entry)
-	}
-	b.shard.entries[b.slot] = b.entry
+	s.count(o, 1)
+	b.entry = b.shard.entries.add(entry{b.slot, b.now}, o)
 	return true
 }
 
-func (s *Store) count(e entry, change int32) {
+func (s *Store) count(o owner, change int32) {
 	s.keys.Add(int64(change))
-	s.byNetwork[e.network].Add(change)
-	s.byWorkspace[e.workspace].Add(change)
+	s.byNetwork[o.network].Add(change)
+	s.byWorkspace[o.workspace].Add(change)
 }
 
 // sweep drops the full buckets of the next shard. New keys call it, since only they need room.
@@ -106,11 +93,12 @@ func (s *Store) sweep(now time.Duration) {
 	shard := &s.shards[s.sweeps.Add(1)%shards]
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	for slot, e := range shard.entries {
+	shard.entries.drop(func(e entry, o owner) bool {
 		// The second keeps a key that is in use from being dropped and added all the time.
-		if e.fullAt < now-time.Second && shard.leases[slot] == nil {
-			delete(shard.entries, slot)
-			s.count(e, -1)
+		gone := e.fullAt < now-time.Second && shard.leases[e.hash] == nil
+		if gone {
+			s.count(o, -1)
 		}
-	}
+		return gone
+	})
 }

@@ -232,7 +232,7 @@ func TestQuotaFigures(t *testing.T) {
 		if !*figures {
 			continue
 		}
-		const rounds, requests = 200, 10_000
+		const rounds, requests = 5000, 100 // short rounds, so that the median has no interruption
 		var times [2][]time.Duration
 		for range rounds {
 			for i, serve := range []func(){floor, serve} {

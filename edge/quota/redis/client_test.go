@@ -29,7 +29,7 @@ import (
 
 var long = flag.Bool("quotabench", false, "also let the masters of Sentinel and Cluster fail") //nolint:gochecknoglobals // a flag
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(redistest.Redialer)) }
 
 // patience is longer than a busy machine stands still.
 const patience = 20 * time.Second

@@ -18,6 +18,9 @@ import (
 	"github.com/grayfed/grayfed/chaos/lab/freeport"
 )
 
+// Redialer is a goroutine of go-redis for goleak to ignore. It ends up to a second after its client is closed.
+const Redialer = "github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"
+
 // Server is a redis-server process on loopback. It keeps no data on disk, and ends with the test.
 type Server struct {
 	Address, Port string
