@@ -139,11 +139,11 @@ func (rule KeyRule) NeedsIdentity() bool {
 // the client could be charged for one and served for the other.
 var ReplyAmbiguous = &filter.LocalReply{Status: 400, Reason: "ambiguous-header", Detail: "a header that a limit of the route reads is repeated or misspelled"}
 
-// Key returns a request's key, or false for [ReplyAmbiguous]. The client's address replaces a header or
+// Read sets an empty key to the request's, or returns false for [ReplyAmbiguous]. The client's address replaces a header or
 // claim that is missing: such requests are limited, and cannot use up each other's tokens.
-func (rule KeyRule) Key(r *filter.Request) (key Key, ok bool) {
+func (rule KeyRule) Read(r *filter.Request, key *Key) (ok bool) {
 	if len(rule) == 0 {
-		return key, true
+		return true
 	}
 	key.client = r.ClientAddr()
 	start := len(r.Text)
@@ -157,7 +157,7 @@ func (rule KeyRule) Key(r *filter.Request) (key Key, ok bool) {
 			if part.name == "host" { // the codecs keep it out of the header
 				value = hostOf(r)
 			} else if value, ok = OnlyValue(&r.Request.Header, part.name); !ok {
-				return key, false
+				return false
 			}
 		case fromClaim:
 			value = r.Identity.Claim(part.name)
@@ -169,7 +169,7 @@ func (rule KeyRule) Key(r *filter.Request) (key Key, ok bool) {
 		}
 	}
 	key.value = r.Text[start:]
-	return key, true
+	return true
 }
 
 // hostOf returns the request's host in the one spelling that all its spellings have in common.
@@ -203,4 +203,4 @@ func Refuse(r *filter.Request, reason string, refund bool) {
 }
 
 // IsRefunded reports whether Refuse has asked for a refund.
-func IsRefunded(r *filter.Request) bool { return filter.State[outcome](r).refund }
+func IsRefunded(r *filter.Request) bool { return r.Refusal != "" && filter.State[outcome](r).refund }

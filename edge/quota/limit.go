@@ -56,7 +56,8 @@ type Decision struct {
 
 // Take takes cost tokens, from 1 to the burst, out of a key's bucket. It never blocks.
 func (l *Limit) Take(key *Key, cost int64) Decision {
-	b := l.lock(key)
+	b := bucket{Limit: l}
+	b.lock(key)
 	defer b.shard.mu.Unlock()
 	if l.global {
 		return b.takeGlobal(key, cost)
@@ -68,7 +69,8 @@ func (l *Limit) Take(key *Key, cost int64) Decision {
 // It returns the tokens that remain, and the time until the bucket is full.
 func (l *Limit) Charge(key *Key, cost int64) (remaining int64, reset time.Duration) {
 	cost = min(cost, int64((l.window+maxDebt)/l.interval))
-	b := l.lock(key)
+	b := bucket{Limit: l}
+	b.lock(key)
 	defer b.shard.mu.Unlock()
 	edges := int64(1)
 	if l.global && l.store.redisUp.Load() {
@@ -80,7 +82,7 @@ func (l *Limit) Charge(key *Key, cost int64) (remaining int64, reset time.Durati
 		edges = l.store.edges.Load()
 	}
 	b.charge(cost, edges)
-	return b.available() / edges, b.debt()
+	return b.share(edges), b.debt()
 }
 
 func (l *Limit) timeFor(tokens int64) time.Duration { return time.Duration(tokens) * l.interval }
@@ -98,7 +100,12 @@ type bucket struct {
 func (b *bucket) debt() time.Duration { return max(b.entry.fullAt-b.now, 0) }
 
 // available returns the whole tokens in the bucket.
-func (b *bucket) available() int64 { return int64(max(b.window-b.debt(), 0) / b.interval) }
+func (b *bucket) available() int64 { return b.share(1) }
+
+// share returns the whole tokens that one of so many edges has.
+func (b *bucket) share(edges int64) int64 {
+	return int64(max(b.window-b.debt(), 0) / (b.interval * time.Duration(edges)))
+}
 
 func (b *bucket) setDebt(debt time.Duration) {
 	b.entry.fullAt = b.now + min(max(debt, 0), b.window+maxDebt)
@@ -122,8 +129,8 @@ func (b *bucket) take(cost, edges int64) Decision {
 	// A full bucket admits any request, because an edge's share of the burst can be below one cost.
 	wait := min(debt+price-b.window, debt)
 	if wait > 0 {
-		return Decision{Remaining: b.available() / edges, Reset: wait}
+		return Decision{Remaining: b.share(edges), Reset: wait}
 	}
 	b.setDebt(debt + price)
-	return Decision{Allowed: true, Remaining: b.available() / edges, Reset: b.debt()}
+	return Decision{Allowed: true, Remaining: b.share(edges), Reset: b.debt()}
 }

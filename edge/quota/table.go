@@ -34,19 +34,18 @@ const (
 	levelLimit             // all new keys
 )
 
-// lock returns a key's bucket, with its shard locked.
-func (l *Limit) lock(key *Key) (b bucket) {
-	s := l.store
-	b.Limit = l
+// lock makes b the bucket that its limit has for a key, and locks its shard.
+func (b *bucket) lock(key *Key) {
+	s := b.store
 	for swept := false; ; {
 		var buffer [maxSharedName]byte
-		b.slot = maphash.Bytes(s.keySeed, key.name(b.level, &buffer)) ^ l.hash | shards // never 0
+		b.slot = maphash.Bytes(s.keySeed, key.name(b.level, &buffer)) ^ b.hash | shards // never 0
 		b.shard = &s.shards[b.slot%shards]
 		b.shard.mu.Lock()
 		// Not the request's start: a client that sends slowly could choose that time.
 		b.now = s.now()
 		if b.entry = b.shard.entries.find(b.slot); b.entry != nil {
-			return b
+			return
 		}
 		if next := s.nextSweep.Load(); !swept && int64(b.now) >= next && s.nextSweep.CompareAndSwap(next, int64(b.now+sweepEvery)) {
 			b.shard.mu.Unlock()
@@ -55,7 +54,7 @@ func (l *Limit) lock(key *Key) (b bucket) {
 			continue
 		}
 		if b.insert(key) {
-			return b
+			return
 		}
 		b.shard.mu.Unlock()
 		b.level++

@@ -89,7 +89,8 @@ func (all limiter) Request(r *filter.Request) *filter.LocalReply {
 	}
 	h := filter.State[held](r)
 	for _, l := range all {
-		key, ok := l.key.Key(r)
+		var key quota.Key
+		ok := l.key.Read(r, &key)
 		if !ok {
 			quota.Refuse(r, l.refusal, false)
 			return quota.ReplyAmbiguous

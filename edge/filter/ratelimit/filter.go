@@ -23,6 +23,13 @@ var (
 	replyInvalidCost = &filter.LocalReply{Status: 400, Reason: "invalid-cost", Detail: "the header with the cost of the request is not one whole number"}
 )
 
+// fields are the response's fields without their values. To copy them is faster than to build them.
+var fields = [...]exchange.Field{
+	{Name: exchange.FieldRateLimitRemaining.String(), ID: exchange.FieldRateLimitRemaining, Valid: true},
+	{Name: "RateLimit-Policy", Valid: true},
+	{Name: "RateLimit", Valid: true},
+}
+
 // Limits are limits that all apply. A route may have two Limits, before and after auth, with
 // [MaxLimits] in total.
 type Limits []Options
@@ -99,8 +106,7 @@ func (all limiter) Request(r *filter.Request) *filter.LocalReply {
 
 func (l *limit) take(r *filter.Request, a *account) *filter.LocalReply {
 	e := &a.entries[a.n]
-	var ok bool
-	if e.key, ok = l.key.Key(r); !ok {
+	if !l.key.Read(r, &e.key) {
 		return quota.ReplyAmbiguous
 	}
 	cost, ok := costIn(&r.Request.Header, l.cost.Header)
@@ -153,16 +159,20 @@ func (limiter) Response(r *filter.Request) {
 	if a.n = 0; len(entries) == 0 { // also if the route's other limiter has run
 		return
 	}
-	least, policy, refund := int64(MaxBurst), entries[0].policy, quota.IsRefunded(r)
+	least, leastText, policy, refund := int64(MaxBurst+1), "", entries[0].policy, quota.IsRefunded(r)
 	start := len(r.Text)
 	for i := range entries {
 		e := &entries[i]
-		e.settle(r, refund)
-		least = min(least, e.remaining)
+		if refund || e.cost.ResponseHeader != "" {
+			e.settle(r, refund)
+		}
 		if i > 0 {
 			r.Text = append(r.Text, ", "...)
 		}
-		r.Text = strconv.AppendInt(append(r.Text, e.prefix...), e.remaining, 10)
+		r.Text = append(r.Text, e.prefix...)
+		if text := number(r, e.remaining); e.remaining < least {
+			least, leastText = e.remaining, text
+		}
 		r.Text = strconv.AppendInt(append(r.Text, ";t="...), seconds(e.reset), 10)
 	}
 	state := exchange.View(r.Text[start:])
@@ -174,9 +184,11 @@ func (limiter) Response(r *filter.Request) {
 		policy = exchange.View(r.Text[start+len(", "):])
 	}
 	header := &r.Response.Header
-	header.Set(exchange.FieldRateLimitRemaining, number(r, least))
-	header.Append(exchange.Field{Name: "RateLimit-Policy", Value: policy, Valid: true})
-	header.Append(exchange.Field{Name: "RateLimit", Value: state, Valid: true})
+	header.Del(exchange.FieldRateLimitRemaining)
+	for i, value := range [...]string{leastText, policy, state} {
+		header.Append(fields[i])
+		header.At(header.Len() - 1).Value = value
+	}
 }
 
 // settle gives the tokens back if another limit has refused the request, or takes the rest of the
@@ -196,6 +208,7 @@ func (e *entry) settle(r *filter.Request, refund bool) {
 // seconds rounds up, because a client that returns too early is refused again.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
 
+// number appends a number to the request's text, and returns that part.
 func number(r *filter.Request, n int64) string {
 	start := len(r.Text)
 	r.Text = strconv.AppendInt(r.Text, n, 10)

@@ -253,3 +253,14 @@ func TestQuotaFigures(t *testing.T) {
 		}
 	}
 }
+
+func BenchmarkLocalLimit(b *testing.B) {
+	chain, r := compile(b, newRoute(), ratelimit.Options{RPS: ratelimit.MaxRPS, Burst: ratelimit.MaxBurst, Key: []string{"client_ip"}}), with()
+	b.ReportAllocs()
+	for b.Loop() {
+		r.Reset()
+		r.Response.Reset()
+		r.Client = "192.0.2.1"
+		run(chain, r)
+	}
+}

@@ -80,8 +80,9 @@ func (e *edge) logged(text string) {
 }
 
 func key(value string) *quota.Key {
-	k, _ := quota.ParseKeyRule([]string{"header x-key"}, new(federation.FieldErrors)).Key(methodtest.Request("192.0.2.1", "x-key: "+value))
-	return &k
+	k := new(quota.Key)
+	quota.ParseKeyRule([]string{"header x-key"}, new(federation.FieldErrors)).Read(methodtest.Request("192.0.2.1", "x-key: "+value), k)
+	return k
 }
 
 func take(l *quota.Limit, k *quota.Key, cost int64) quota.Decision {
