@@ -135,8 +135,8 @@ func TestFloodOfKeysPushesNobodyOut(t *testing.T) {
 		workspace string // of the newcomers
 	}{
 		"an IPv6 /32": {inNetwork, "a"},
-		"an IPv4 /12": {func(n int) *Key {
-			return keyOf(netip.AddrFrom4([4]byte{10, byte(n & 15), byte(n >> 4), byte(n >> 12)}))
+		"an IPv4 /15": {func(n int) *Key {
+			return keyOf(netip.AddrFrom4([4]byte{10, byte(n & 1), byte(n >> 1), byte(n >> 9)}))
 		}, "a"},
 		"header values": {func(n int) *Key { return &Key{binary.AppendUvarint([]byte{tagValue}, uint64(n)), netip.IPv6Loopback()} }, "a"},
 		"the whole internet, in another workspace": {func(int) *Key {
@@ -162,7 +162,7 @@ func TestFloodOfKeysPushesNobodyOut(t *testing.T) {
 			}
 			served := 0
 			for n := range byte(10) {
-				served += drain(other, keyOf(netip.AddrFrom4([4]byte{198, n, 0, 1})))
+				served += drain(other, keyOf(netip.AddrFrom4([4]byte{198, 51, 100, n})))
 			}
 			if served != 50 {
 				t.Errorf("%s: ten newcomers got %d tokens, want 50", name, served)
