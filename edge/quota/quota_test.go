@@ -135,8 +135,8 @@ func TestFloodOfKeysPushesNobodyOut(t *testing.T) {
 		workspace string // of the newcomers
 	}{
 		"an IPv6 /32": {inNetwork, "a"},
-		"an IPv4 /15": {func(n int) *Key {
-			return keyOf(netip.AddrFrom4([4]byte{10, byte(n & 1), byte(n >> 1), byte(n >> 9)}))
+		"an IPv4 /13": {func(n int) *Key {
+			return keyOf(netip.AddrFrom4([4]byte{10, byte(n & 7), byte(n >> 3), byte(n >> 11)}))
 		}, "a"},
 		"header values": {func(n int) *Key { return &Key{binary.AppendUvarint([]byte{tagValue}, uint64(n)), netip.IPv6Loopback()} }, "a"},
 		"the whole internet, in another workspace": {func(int) *Key {

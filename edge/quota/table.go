@@ -65,15 +65,18 @@ func (b *bucket) lock(key *Key) {
 // insert adds the entry of a full bucket, unless the client's wide network or the workspace has too
 // many. What they may have is a multiple of the room that is left, so they never get all of it
 // (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998).
-// One network can fill 2/3 of the table with keys, and one workspace 8/9.
+// One network can fill 2/3 of the table with keys, and one workspace 8/9, or 32/33 with keys from many networks.
 func (b *bucket) insert(key *Key) bool {
 	s := b.store
 	var buffer [maxSharedName]byte
 	o := owner{network: uint16(maphash.Bytes(s.keySeed, key.name(levelWideNetwork, &buffer)) ^ b.owner), workspace: uint8(b.owner)}
-	network, workspace := &s.byNetwork[o.network], &s.byWorkspace[o.workspace]
+	network, workspace := int64(s.byNetwork[o.network].Load()), int64(s.byWorkspace[o.workspace].Load())
 	room := (int64(s.opts.MaxKeys) - s.keys.Load()) << b.level
+	if network < room/16 {
+		room *= 4 // several networks that flood together do not use up their workspace's room for others
+	}
 	// The configuration bounds the number of buckets that belong to a whole limit.
-	if b.level < levelLimit && len(key.value) > 0 && (int64(network.Load()) >= 2*room || int64(workspace.Load()) >= 8*room) {
+	if b.level < levelLimit && len(key.value) > 0 && (network >= 2*room || workspace >= 8*room) {
 		return false
 	}
 	s.count(o, 1)
