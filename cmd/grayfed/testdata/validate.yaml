@@ -44,5 +44,5 @@ problems:
     column: 3
     field: '[0].upstrem'
     found: an unknown field
-    allowed: upstream (most likely), else cors, explain, hash, headers, host, id, methods, path, priority, query, rate_limit, request_headers, response_headers, retries, rewrite, shared_with, tags or timeouts
+    allowed: upstream (most likely), else addresses, auth, concurrency_limit, cors, explain, hash, headers, host, id, methods, path, preview, priority, query, rate_limit, request_headers, response_headers, retries, rewrite, shared_with, tags or timeouts
 warnings: []
