@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -201,4 +202,33 @@ func TestInvalidSettings(t *testing.T) {
 	} {
 		Rejected(t, o, want)
 	}
+}
+
+// stalledBody never delivers a byte.
+type stalledBody struct {
+	exchange.BytesBody
+	pulling, stopped chan struct{}
+}
+
+func (b *stalledBody) StopPulls(bool) { close(b.stopped) }
+
+func (b *stalledBody) Next() ([]byte, error) {
+	close(b.pulling)
+	<-b.stopped
+	return nil, exchange.ErrInterrupted
+}
+
+func TestStalledBodyEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := Build(t, Options{URL: "https://auth.test", MaxBodyBytes: 10})
+		for _, want := range []int{408, 499} {
+			r, body := Request(""), &stalledBody{pulling: make(chan struct{}), stopped: make(chan struct{})}
+			if r.Request.Body = body; want == 499 {
+				go func() { <-body.pulling; r.Cancel(exchange.ErrClientGone) }()
+			}
+			if got := m.Authenticate(r); got.Reply == nil || got.Reply.Status != want {
+				t.Errorf("got %+v, want %d", got, want)
+			}
+		}
+	})
 }

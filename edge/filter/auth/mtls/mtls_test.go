@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/filter/auth"
 	. "github.com/grayfed/grayfed/edge/filter/auth/methodtest"
@@ -143,5 +144,17 @@ func TestInvalidSettings(t *testing.T) {
 		"dns_names[0]": {DNSNames: []string{"*"}}, "emails[0]": {Emails: []string{"a"}}, "subjects[0]": {Subjects: []string{"CN=a, O=b"}},
 	} {
 		Rejected(t, o, want)
+	}
+}
+
+func TestLogSaysWhyThereIsNoCertificate(t *testing.T) {
+	m := Build(t, Options{Subjects: []string{"CN=acme"}})
+	for want, conn := range map[string]*exchange.Conn{
+		"no TLS": {}, "tls.client_auth": {TLS: new(tls.ConnectionState)}, "client sent no": {TLS: new(tls.ConnectionState), CertificateRequested: true},
+	} {
+		r := Request("")
+		if r.Conn = conn; !strings.Contains(m.Authenticate(r).Reason, want) {
+			t.Errorf("got %+v, want %q", m.Authenticate(r), want)
+		}
 	}
 }
