@@ -65,6 +65,18 @@ func TestDevServesTheTour(t *testing.T) {
 		return nil
 	})
 
+	apply := exec.Command(binary(t), "apply", "--yes", "-f", "../../deploy/demo/partners.yaml")
+	apply.Env = append(os.Environ(), edgeEnv+"="+d.admin[0])
+	if out, err := apply.CombinedOutput(); err != nil {
+		t.Fatalf("apply: %v\n%s", err, out)
+	}
+	for key, want := range map[string]string{"wrong": "401 401 401 401 ", "demo": "200 200 200 429 "} {
+		got, err := exec.Command("curl", "-s", "-o", "/dev/null", "-w", "%{http_code} ", "-H", "X-API-Key: "+key, d.data[0]+"/partners/[1-4]").Output()
+		if string(got) != want {
+			t.Errorf("with the key %s: got %s (%v), want %s", key, got, err, want)
+		}
+	}
+
 	if err := d.command.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}

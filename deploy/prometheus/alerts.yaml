@@ -30,6 +30,22 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests of route {{ $labels.route }} fail with 5xx."
           description: "grayfed get instances says which instances fail, and the access log why each request did. If a release was started recently, stop it."
 
+      - alert: GrayfedAuthUnavailable
+        expr: sum by (job, authenticator) (rate(grayfed_auth_requests_total{outcome="unavailable"}[5m])) > 0.1
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "Authenticator {{ $labels.authenticator }} cannot check credentials."
+          description: "Its requests get 503. The edges' log has the reason, in the warning that credentials cannot be checked."
+
+      - alert: GrayfedRedisUnreachable
+        expr: grayfed_quota_redis_up == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.instance }} cannot use Redis."
+          description: "It holds its share of each global limit, so a client that reaches few edges gets less than its quota. Its log has the error."
+
       - alert: GrayfedReleaseAborted
         expr: |
           max by (job, release) (grayfed_release_phase{phase="aborted"})

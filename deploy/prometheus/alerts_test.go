@@ -85,6 +85,8 @@ func startStandby(t *testing.T) (data, admin string) {
 	documents := filepath.Join(dir, "documents.yaml")
 	if err := os.WriteFile(documents, []byte(`
 - { id: fails, path: /fails, upstream: "http://127.0.0.1:1" }
+- { id: protected, path: /protected, upstream: users, auth: sso }
+- { apiVersion: grayfed/v1, kind: Authenticator, metadata: { name: sso }, spec: { jwt: { issuer: "http://127.0.0.1:1", any_audience: true } } }
 - { apiVersion: grayfed/v1, kind: Service, metadata: { name: users }, spec: { baseline: { version: v1 } } }
 - { apiVersion: grayfed/v1, kind: Release, metadata: { name: v2 }, spec: { services: { users: { version: v2 } } } }
 `), 0o600); err != nil {
@@ -102,6 +104,7 @@ etcd: { endpoints: [%q] }
 gossip: { bind: "127.0.0.1:%d" }
 failover: { role: standby }
 consul: { address: "http://127.0.0.1:1" }
+redis: { addresses: ["127.0.0.1:2"] }
 shutdown: { delay: 0s }
 `, dir, documents, ports[0], certs.ServerCert, certs.ServerKey, ports[1], etcd, ports[2]))
 	if err != nil {

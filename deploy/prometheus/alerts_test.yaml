@@ -26,6 +26,9 @@ tests:
       - { series: 'grayfed_failover_overloaded{job="grayfed", instance="az1"}', values: 0x100 1x3 0x137 }
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az1"}', values: 0x240 }
       - { series: 'grayfed_config_valid{job="grayfed", instance="az1"}', values: 1x240 }
+      - { series: 'grayfed_auth_requests_total{job="grayfed", instance="az1", authenticator="sso", outcome="unavailable"}', values: 0x100 5x140 }
+      - { series: 'grayfed_auth_requests_total{job="grayfed", instance="az1", authenticator="sso", outcome="invalid"}', values: 0+100x240 }
+      - { series: 'grayfed_quota_redis_up{job="grayfed", instance="az1"}', values: 1x100 0x4 1x136 }
       - { series: 'grayfed_certificates_stale{job="grayfed", instance="az1", name="admin"}', values: 0x240 }
       - { series: 'grayfed_certificate_expiration_timestamp_seconds{job="grayfed", instance="az1", file="edge.crt"}', values: 864000x240 }
       - { series: 'grayfed_panics_recovered_total{job="grayfed", instance="az1", component="gateway"}', values: 3x240 }
@@ -59,6 +62,8 @@ tests:
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az8"}', values: 4x80 }
       - { series: 'grayfed_registry_stale_instances{job="grayfed", instance="az9"}', values: 4x80 }
       - { series: 'grayfed_config_valid{job="grayfed", instance="az9"}', values: 0x80 }
+      - { series: 'grayfed_auth_requests_total{job="grayfed", instance="az9", authenticator="sso", outcome="unavailable"}', values: 0+10x80 }
+      - { series: 'grayfed_quota_redis_up{job="grayfed", instance="az9"}', values: 0x80 }
       - { series: 'grayfed_certificates_stale{job="grayfed", instance="az9", name="admin"}', values: 1x80 }
       - { series: 'grayfed_panics_recovered_total{job="grayfed", instance="az9", component="gateway"}', values: 0x70 1x10 }
       - { series: 'grayfed_requests_total{job="grayfed", instance="az8", route="users", code="2xx"}', values: 0+900x80 }
@@ -69,6 +74,8 @@ tests:
         exp_samples:
           - { labels: '{alertname="GrayfedEdgeDown", instance="az1", severity="critical"}', value: 1 }
           - { labels: '{alertname="GrayfedEdgeNotReady", instance="az2", severity="critical"}', value: 1 }
+          - { labels: '{alertname="GrayfedAuthUnavailable", severity="critical"}', value: 1 }
+          - { labels: '{alertname="GrayfedRedisUnreachable", instance="az9", severity="warning"}', value: 1 }
           - { labels: '{alertname="GrayfedRequestsFail", severity="critical"}', value: 1 }
           - { labels: '{alertname="GrayfedStandbyInService", instance="az5", severity="critical"}', value: 1 }
           - { labels: '{alertname="GrayfedStandbyNotArmed", instance="az6", severity="warning"}', value: 1 }
