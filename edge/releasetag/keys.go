@@ -7,7 +7,6 @@ import (
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/wait"
 )
 
@@ -114,8 +114,8 @@ func (k *Keys) read() (changed bool, err error) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}
-		secret, err := base64.StdEncoding.DecodeString(line)
-		if err != nil || len(secret) < 16 {
+		secret, ok := federation.DecodeKey(line, func(key []byte) bool { return len(key) >= 16 })
+		if !ok {
 			return false, fmt.Errorf("%s:%d: found no key, allowed at least 16 bytes in base64, as from openssl rand -base64 32", k.opts.File, n+1)
 		}
 		key, err := hkdf.Key(sha256.New, secret, nil, "grayfed release tags v1 "+k.opts.Federation, sha256.Size)

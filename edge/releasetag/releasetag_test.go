@@ -114,6 +114,19 @@ func TestInvalidKeyFiles(t *testing.T) {
 	}
 }
 
+// An edge derives the keys from gossip.key_file by default. It would not start if it could not read that.
+func TestKeysInEveryFormThatGossipReads(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "keys")
+	for _, line := range []string{"+/8AAAAAAAAAAAAAAAAAAA==", "+/8AAAAAAAAAAAAAAAAAAA", "-_8AAAAAAAAAAAAAAAAAAA==", "-_8AAAAAAAAAAAAAAAAAAA", "fbff0000000000000000000000000000"} {
+		if err := os.WriteFile(file, []byte(line), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := NewKeys(Options{File: file}); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
+
 func TestLink(t *testing.T) {
 	for page, want := range map[string]string{
 		"https://app.test":                           "https://app.test/?grayfed-tag=T",

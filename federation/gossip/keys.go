@@ -2,12 +2,12 @@ package gossip
 
 import (
 	"bytes"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
+
+	"github.com/grayfed/grayfed/federation"
 )
 
 // ErrKeyRequired is wrapped by the error of [New] when gossip would leave the
@@ -70,7 +70,7 @@ func ParseKeys(text []byte) ([][]byte, error) {
 		if len(line) == 0 || line[0] == '#' {
 			continue
 		}
-		key, ok := parseKey(string(line))
+		key, ok := federation.DecodeKey(string(line), validKeySize)
 		if !ok {
 			return nil, fmt.Errorf("line %d: allowed 16, 24 or 32 bytes in base64 or hexadecimal", n)
 		}
@@ -80,20 +80,6 @@ func ParseKeys(text []byte) ([][]byte, error) {
 		return nil, errors.New("no key found")
 	}
 	return keys, nil
-}
-
-// parseKey tries hexadecimal first: 32 hexadecimal digits are also the base64
-// of 24 bytes, but no random key looks like that by chance.
-func parseKey(line string) ([]byte, bool) {
-	if key, err := hex.DecodeString(line); err == nil && validKeySize(key) {
-		return key, true
-	}
-	for _, encoding := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {
-		if key, err := encoding.DecodeString(line); err == nil && validKeySize(key) {
-			return key, true
-		}
-	}
-	return nil, false
 }
 
 func validKeySize(key []byte) bool { return len(key) == 16 || len(key) == 24 || len(key) == 32 }
