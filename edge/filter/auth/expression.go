@@ -1,13 +1,19 @@
 package auth
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/google/cel-go/cel"
+	celast "github.com/google/cel-go/common/ast"
+	"github.com/google/cel-go/common/operators"
 	"github.com/google/cel-go/common/types"
+	"github.com/google/cel-go/common/types/ref"
+	"github.com/google/cel-go/common/types/traits"
 	"github.com/google/cel-go/ext"
 
 	"github.com/grayfed/grayfed/edge/exchange"
@@ -82,7 +88,7 @@ func joined(lists map[string][]string) map[string]string {
 var environment = sync.OnceValues(func() (*cel.Env, error) {
 	options := []cel.EnvOption{
 		ext.Strings(), ext.Sets(), ext.Network(), cel.OptionalTypes(), cel.CrossTypeNumericComparisons(true),
-		cel.ExtendedValidations(), cel.ParserExpressionSizeLimit(maxExpression),
+		cel.ExtendedValidations(), cel.EnableMacroCallTracking(), cel.ParserExpressionSizeLimit(maxExpression),
 	}
 	for _, v := range variables {
 		options = append(options, cel.Variable(v.name, v.of))
@@ -118,11 +124,57 @@ func compileExpression(text string) (cel.Program, error) {
 	if result := ast.OutputType(); !result.IsExactType(cel.BoolType) && !result.IsExactType(cel.DynType) {
 		return nil, wrong("a result of the type " + result.String())
 	}
-	program, err := env.Program(ast, cel.EvalOptions(cel.OptOptimize), cel.CostLimit(maxCost))
+	if found := findGrowth(ast.NativeRep()); found != "" {
+		return nil, wrong(found + ", which can build values without a limit")
+	}
+	program, err := env.Program(ast, cel.EvalOptions(cel.OptOptimize), cel.CostTracking(sumCost{}), cel.CostLimit(maxCost))
 	if err != nil {
 		return nil, wrong(err.Error())
 	}
 	return program, nil
+}
+
+// growing are the functions and macros whose result can be a multiple of their input.
+var growing = []string{"format", "join", "map", "optFlatMap", "optMap", "replace"}
+
+// findGrowth returns a part of an expression that can multiply the size of a value, or "". CEL counts the
+// cost of a call after it has returned, so maxCost cannot stop one call from using all memory.
+func findGrowth(tree *celast.AST) (found string) {
+	visitor := celast.NewExprVisitor(func(e celast.Expr) {
+		if e.Kind() == celast.CallKind && slices.Contains(growing, e.AsCall().FunctionName()) {
+			found = e.AsCall().FunctionName() + "()"
+		} else if e.Kind() == celast.ComprehensionKind && wrapsVariable(celast.NavigateExpr(tree, e.AsComprehension().IterRange()), false) {
+			found = cmp.Or(found, "a loop over a literal that contains a variable")
+		}
+	})
+	celast.PostOrderVisit(tree.Expr(), visitor)
+	for _, macro := range tree.SourceInfo().MacroCalls() {
+		visitor.VisitExpr(macro)
+	}
+	return found
+}
+
+// wrapsVariable reports whether e has a variable within a list or map literal. It leaves out loops, because
+// findGrowth checks each by itself. Each loop over [[a, a]] doubles a.
+func wrapsVariable(e celast.NavigableExpr, inLiteral bool) bool {
+	if kind := e.Kind(); kind == celast.IdentKind || kind == celast.ComprehensionKind {
+		return inLiteral
+	}
+	inLiteral = inLiteral || e.Kind() == celast.ListKind || e.Kind() == celast.MapKind || e.Kind() == celast.StructKind
+	return slices.ContainsFunc(e.Children(), func(child celast.NavigableExpr) bool { return wrapsVariable(child, inLiteral) })
+}
+
+// sumCost charges "+" by the size of its result. CEL does so only for strings whose type it knows
+// in advance, which leaves out claims.
+type sumCost struct{}
+
+// CallCost implements CEL's ActualCostEstimator.
+func (sumCost) CallCost(function, _ string, _ []ref.Val, result ref.Val) *uint64 {
+	if sized, ok := result.(traits.Sizer); ok && function == operators.Add {
+		size, _ := sized.Size().(types.Int)
+		return new(1 + uint64(size)/10)
+	}
+	return nil
 }
 
 // activation computes each variable when an expression first uses it.
