@@ -12,7 +12,13 @@ import (
 
 // Access returns who may use the route.
 func (r *Route) Access() route.Access {
-	return route.Access{Workspace: r.Workspace, Protected: r.authenticators != nil, Public: r.Public}
+	access := route.Access{Workspace: r.Workspace, Protected: r.authenticators != nil, Public: r.Public}
+	for _, f := range r.Filters {
+		if o, ok := f.Config.(auth.Options); ok {
+			access.Optional = o.Optional
+		}
+	}
+	return access
 }
 
 // AuthText returns "sso or keys", "sso and keys", "sso or none", "public", or "" without the key auth.

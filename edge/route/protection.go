@@ -13,11 +13,13 @@ type Access struct {
 	Workspace string
 	// Protected means that the route needs credentials. Public means that it needs none on purpose.
 	Protected, Public bool
+	// Optional means that a protected route also admits requests without credentials.
+	Optional bool
 }
 
 // Protection finds the protected route that a request has missed on its way to a wider one. A request
 // misses a route by spelling the path in a way that only the upstream takes for the same. If the wider
-// route is unprotected, a request also misses a route by its method, headers or query. Routes of
+// route needs no credentials, a request also misses a route by its method, headers or query. Routes of
 // different workspaces do not affect each other. A Protection is immutable.
 type Protection struct {
 	table  *Table
@@ -65,7 +67,8 @@ type ProtectionCheck struct {
 // Missed returns the index of the protected route that covers a request, although the request has matched
 // another route. It returns -1 if there is none. It does not allocate for the usual request.
 func (p *Protection) Missed(in *Input, matched int, c *ProtectionCheck) int {
-	if p.folded[matched] == nil || p.access[matched].Protected && isFolded(in.Path) {
+	plain := isFolded(in.Path)
+	if a := &p.access[matched]; p.folded[matched] == nil || a.Protected && !a.Optional && plain {
 		return -1
 	}
 	skip := c.loose.skip
@@ -73,30 +76,46 @@ func (p *Protection) Missed(in *Input, matched int, c *ProtectionCheck) int {
 		skip = c.skip
 	}
 	c.p, c.matched, c.path, c.loose = p, matched, in.Path, *in
-	c.loose.Path, c.buf = foldPath(c.buf, in.Path)
 	c.loose.skip = skip
-	index, _, result := p.loose.Match(&c.loose)
-	if c.p = nil; result != Matched || p.indexes[index] == matched || !p.access[p.indexes[index]].Protected {
-		return -1
+	missed, open := -1, reading(0)
+	if !plain {
+		open = ambiguities(in.Path)
 	}
-	return p.indexes[index]
+	for how := reading(0); how <= open && missed < 0; how++ {
+		if how&^open != 0 {
+			continue
+		}
+		if !plain {
+			c.loose.Path, c.buf = foldPath(c.buf, in.Path, how)
+		}
+		if index, _, result := p.loose.Match(&c.loose); result == Matched && p.indexes[index] != matched && p.access[p.indexes[index]].Protected {
+			missed = p.indexes[index]
+		}
+	}
+	c.p = nil
+	return missed
 }
 
 // skip reports whether a route of the loose table has no say about the request.
 func (c *ProtectionCheck) skip(looseIndex int) bool {
 	index := c.p.indexes[looseIndex]
 	route, matched := c.p.table.routes[index], c.p.table.routes[c.matched]
+	access, matchedAccess := &c.p.access[index], &c.p.access[c.matched]
+	bothGuard := matchedAccess.Protected && (!matchedAccess.Optional || access.Optional)
 	switch {
-	case c.p.access[index].Workspace != c.p.access[c.matched].Workspace:
+	case access.Workspace != matchedAccess.Workspace:
 		return true
-	case !c.p.access[index].Protected || index == c.matched:
+	case !access.Protected || index == c.matched:
 		return false
 	case !route.sharesMethod(matched): // a public GET next to a protected POST
 		return true
-	case c.p.access[c.matched].Protected && len(route.Methods) > 0 && !slices.Contains(route.Methods, c.loose.Method):
+	case bothGuard && len(route.Methods) > 0 && !slices.Contains(route.Methods, c.loose.Method):
 		return true
-	case route.pattern.match(c.path): // it has seen this spelling
-		return c.p.access[c.matched].Protected || c.p.access[c.matched].Public && route.samePlace(matched)
+	case !route.pattern.match(c.path): // it has not seen this spelling
+	case !bothGuard:
+		return (matchedAccess.Public || matchedAccess.Optional) && route.samePlace(matched)
+	case !strings.Contains(c.path, "..") || c.p.folded[c.matched].pattern.match(c.loose.Path):
+		return true // the path does not climb out of the matched route
 	}
 	// Another spelling matters only to the same service, and may have a route of its own.
 	return route.Service != matched.Service || c.p.folded[index].samePlace(c.p.folded[c.matched])
@@ -130,7 +149,7 @@ func (p *pattern) folded() *pattern {
 		case s.kind == segmentRegex:
 			s.set, s.regex = nil, regexp.MustCompile("(?i)"+s.regex.String())
 		case s.kind == segmentLiteral && (s.text != "" || i > 0):
-			path, _ := foldPath(nil, "/"+s.text)
+			path, _ := foldPath(nil, "/"+s.text, 0)
 			for text := range strings.FieldsFuncSeq(path, func(c rune) bool { return c == '/' }) {
 				folded.segments = append(folded.segments, segment{kind: segmentLiteral, text: text})
 			}
@@ -141,13 +160,38 @@ func (p *pattern) folded() *pattern {
 	return folded
 }
 
-// foldPath returns a normalised path as the most tolerant servers read it. Express and ASP.NET ignore
-// letter case and a final slash. Tomcat drops what follows ";" in a segment. nginx and IIS take
-// %2F or %5C for a slash. All then resolve dot segments. The result may point into buf.
-func foldPath(buf []byte, path string) (string, []byte) {
-	if isFolded(path) {
-		return path, buf
+// reading is a way in which a server may understand a path. The zero value drops what follows ";" in a
+// segment, as Tomcat does, then takes %2F for a slash, and then resolves dot segments. No reading
+// covers the others, because a dot segment removes a different segment in each.
+type reading uint8
+
+const (
+	keepsEscapedSlashes reading = 1 << iota // as Express does
+	keepsParameters                         // as nginx does
+	keepsDotSegments                        // as Flask does
+	decodesFirst                            // %2F ends parameters, as with nginx in front of Tomcat
+)
+
+// ambiguities returns the bits of a reading that make a difference to a path.
+func ambiguities(path string) (open reading) {
+	if strings.Contains(path, "%2F") {
+		open |= keepsEscapedSlashes
 	}
+	if strings.Contains(path, ";") || strings.Contains(path, "%3B") {
+		open |= keepsParameters
+	}
+	if open == keepsEscapedSlashes|keepsParameters {
+		open |= decodesFirst
+	}
+	if open != 0 && strings.Contains(path, "..") {
+		open |= keepsDotSegments
+	}
+	return open
+}
+
+// foldPath returns a normalised path in a reading. Each reading ignores letter case and a final slash, as
+// Express and ASP.NET do, and decodes escapes such as %3A, as most servers do. The result points into buf.
+func foldPath(buf []byte, path string, how reading) (string, []byte) {
 	buf = buf[:0]
 	start, inParameters := 0, false // start is where the current segment's slash is
 	endSegment := func() {
@@ -155,19 +199,23 @@ func foldPath(buf []byte, path string) (string, []byte) {
 		case "/", "/.":
 			buf = buf[:start]
 		case "/..":
-			buf = buf[:max(bytes.LastIndexByte(buf[:start], '/'), 0)]
+			if how&keepsDotSegments == 0 {
+				buf = buf[:max(bytes.LastIndexByte(buf[:start], '/'), 0)]
+			}
 		}
 	}
 	for i := 0; i < len(path); i++ {
 		c := path[i]
-		if c == '%' && i+2 < len(path) && (path[i+1:i+3] == "2F" || path[i+1:i+3] == "5C") && !inParameters {
-			c, i = '/', i+2
+		if c == '%' && i+2 < len(path) && (!inParameters || how&decodesFirst != 0) {
+			if decoded := unhex(path[i+1])<<4 | unhex(path[i+2]); pathBytes[decoded] == bytePlain || decoded == '/' && how&keepsEscapedSlashes == 0 {
+				c, i = decoded, i+2
+			}
 		}
 		switch {
 		case c == '/':
 			endSegment()
 			start, inParameters, buf = len(buf), false, append(buf, '/')
-		case c == ';' || inParameters:
+		case c == ';' && how&keepsParameters == 0 || inParameters:
 			inParameters = true
 		case 'A' <= c && c <= 'Z':
 			buf = append(buf, c+'a'-'A')

@@ -38,7 +38,7 @@ func TestProtectionStaysInItsWorkspace(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}
-	if n := testing.AllocsPerRun(100, func() { match("GET", "/Some;x/../Path/") }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { match("GET", "/Some;x%2F../Path/") }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -198,6 +198,16 @@ func TestWiderRoutesDoNotAnswerForProtectedOnes(t *testing.T) {
 - {id: keys, path: "/api/keys/{id:[A-Z]+}", upstream: users, auth: {any: [a], scopes: [admin]}}
 - {id: list, path: /api/list, upstream: users, auth: a}
 - {id: list2, path: /api/list/, upstream: users, auth: a}
+- {id: purge, path: "/things:purge", upstream: users, auth: a}
+- {id: ops, path: /ops/**, upstream: users, auth: {any: [a], scopes: [admin]}}
+- {id: own, path: /ops/own/**, upstream: users, auth: a}
+- {id: project, path: "/ops/projects/{id}", upstream: users, auth: a}
+- {id: shop, path: /shop/**, upstream: users, auth: {any: [a], optional: true}}
+- {id: orders, path: /shop/orders, headers: {authorization: {present: true}}, upstream: users, auth: a}
+- {id: stock, path: /shop/stock, methods: [GET], upstream: users, auth: a}
+- {id: review, path: /shop/reviews, methods: [POST], upstream: users, auth: a}
+- {id: reviews, path: /shop/reviews, upstream: users, auth: {any: [a], optional: true}}
+- {id: offers, path: /shop/offers, methods: [POST], upstream: users, auth: {any: [a], optional: true}}
 `)
 	user := bearer("a", `"sub":"ann"`)
 	for request, want := range map[string][2]int{ // without and with a token
@@ -227,6 +237,21 @@ func TestWiderRoutesDoNotAnswerForProtectedOnes(t *testing.T) {
 		"GET /api/x%2F..%2Fkeys/AB;a=b": {401, 403},
 		"GET /api/list":                 {401, 200},
 		"GET /api/list/":                {401, 200},
+		"GET /things%3Apurge":           {401, 404},
+		"GET /things%3Alist":            {200, 200},
+		"GET /x;%2F..%2Fadmin/users":    {401, 404}, // nginx knows no parameters
+		"GET /site%2Fx;%2F..%2Fy":       {200, 200},
+		"GET /ADMIN/1%2F..%2F..":        {401, 404}, // Express takes %2F for text
+		"GET /admin%2F1%2F..%2F..":      {401, 404}, // Flask resolves no dot segments
+		"GET /api/keys;%2FAB":           {401, 403}, // nginx in front of Tomcat
+		"GET /ops/own/..%2Fusers":       {401, 403},
+		"GET /ops/own/a%2F..%2Fb":       {401, 200},
+		"GET /ops/projects/a%2Fb":       {401, 200},
+		"GET /shop/other":               {200, 200},
+		"GET /shop/orders":              {401, 200},
+		"HEAD /shop/stock":              {401, 405},
+		"GET /shop/reviews":             {200, 200},
+		"GET /shop/offers":              {200, 200},
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		if got := [2]int{r.Ask(method, path).StatusCode, r.Ask(method, path, user).StatusCode}; got != want {
