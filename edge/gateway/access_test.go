@@ -222,6 +222,20 @@ func TestCohortsByClaimAreSigned(t *testing.T) {
 	r.Ask("GET", "/", `claims: {"roles":["dev"],"plan":"gold"}`).Expect(t, 200, "v1")
 }
 
+// Every workspace can run a release with the name of a preview, and put all users into its cohort.
+func TestCohortGetsNoSignatureOfAnotherOwner(t *testing.T) {
+	r := newAccessRig(t, nil)
+	preview := &federation.Release{Name: "preview-a", Owner: "(preview)", Access: &federation.Access{Signed: true}}
+	r.lanes.SetPreviews([]*federation.Release{preview}, r.keys)
+	r.lanes.SetReleases([]lane.Release{{Percent: 100, Spec: &rollout.Spec{
+		Release: &federation.Release{Name: preview.Name, Owner: "blog"},
+		Users:   rollout.Users{StickyBy: []rollout.UserKey{{ClientIP: true}}},
+	}}})
+	if a := r.Ask("GET", "/"); r.got(a, "x-release-tag") != preview.Name || decisionSignature.MatchString(r.got(a, "baggage")) {
+		t.Errorf("the upstream got %q", r.origins[a.Text].Last())
+	}
+}
+
 // meanwhile runs a function after the tag has been checked and before the endpoint is chosen.
 type meanwhile func()
 

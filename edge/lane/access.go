@@ -58,7 +58,8 @@ func (a *Assigner) SetAccess(releases []*federation.Release, keys *releasetag.Ke
 	a.setGates(releases, a.gates.Load().previews, keys)
 }
 
-// SetPreviews is like SetAccess, for the releases that are in no document. No document can take their names.
+// SetPreviews is like SetAccess, for the releases that are in no document. If a document has the
+// same name, the preview's rule applies.
 func (a *Assigner) SetPreviews(previews []*federation.Release, keys *releasetag.Keys) {
 	a.gatesMu.Lock()
 	defer a.gatesMu.Unlock()

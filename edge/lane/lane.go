@@ -204,7 +204,8 @@ func (a *Assigner) decide(r *filter.Request, s *Request, now *running, to *Servi
 		}
 		if side == canary {
 			r.Text = append(append(r.Text, c.name...), ',')
-			if g := a.gates.Load().byName[c.name]; g != nil && g.Access != nil {
+			// Any workspace can name its release like a preview, and must not get that one's signature.
+			if g := a.gates.Load().byName[c.name]; g != nil && g.Access != nil && g.Owner == c.release.Owner {
 				s.verdicts = append(s.verdicts, g.sign(r))
 			}
 		}
