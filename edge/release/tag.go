@@ -25,15 +25,17 @@ func (m *Manager) SignTag(spec *rollout.Spec, body api.TagRequest, client string
 	conflict := func(detail string) error {
 		return &api.Problem{Type: api.ProblemReleaseState, Title: "Cannot Sign", Status: http.StatusConflict, Detail: detail}
 	}
+	// The documents may have changed since the caller was authorized for spec's workspace.
+	declared := m.view.Load().specs[spec.Name]
 	switch {
 	case invalid.Err() != nil:
 		return nil, invalid.Err()
-	case m.view.Load().specs[spec.Name] == nil:
+	case declared == nil || declared.Workspace != spec.Workspace:
 		return nil, m.undeclared(spec.Name)
-	case spec.Access != nil && !spec.Access.Signed:
+	case declared.Access != nil && !declared.Access.Signed:
 		return nil, conflict("release " + spec.Name + " accepts no signed tags; add signed: true to its access")
 	}
-	tag, err := m.opts.TagKeys.Sign(spec.Release, time.Now().Add(lifetime))
+	tag, err := m.opts.TagKeys.Sign(declared.Release, time.Now().Add(lifetime))
 	if err != nil {
 		return nil, conflict(err.Error())
 	}
@@ -41,7 +43,7 @@ func (m *Manager) SignTag(spec *rollout.Spec, body api.TagRequest, client string
 		"author", shorten(oneLine(body.Author)), "reason", shorten(oneLine(body.Reason)))
 	answer := &api.SignedTag{
 		Release: spec.Name, Expires: tag.Expires(), Header: tag.Header(), Query: releasetag.Parameter + "=" + tag.Token(),
-		LeaveLink: leave, Restricted: spec.Access != nil,
+		LeaveLink: leave, Restricted: declared.Access != nil,
 	}
 	answer.Link, _ = releasetag.Link(body.URL, tag.Token()) // empty without a URL
 	return answer, nil
