@@ -50,7 +50,7 @@ has no key, 7 no edge is available.`,
 		if err != nil {
 			return c.failure(err)
 		}
-		return c.as.print(command, tag, signedTagText(tag))
+		return c.as.print(command, tag, printableLines(signedTagText(tag)))
 	})
 	return command
 }
