@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"bufio"
 	"bytes"
 	"crypto/rand"
 	"crypto/tls"
@@ -77,6 +78,15 @@ func (f *previewRig) testWhoReachesTheLaptop(t *testing.T) {
 		t.Errorf("got the explanation %s, %v", toJSON(x), err)
 	}
 
+	// A release of the same name cannot open the preview to others.
+	writeFile(t, f.other.edge.bootstrap.Documents, previewDocuments+"---\napiVersion: grayfed/v1\nkind: Release\nmetadata: { name: "+second.Name+
+		" }\nspec: { services: { users: { version: v3 } }, access: { networks: [127.0.0.0/8] } }\n")
+	eventually(t, "the release", func() error {
+		_, err := f.other.api.Release(t.Context(), second.Name)
+		return err
+	})
+	f.expect(t, "/users/1", second.Name, "baseline 0")
+
 	// The gossip port leads to the laptop only for those who have the preview's key.
 	stranger, err := tls.Dial("tcp", f.owner.edge.self.Gossip, &tls.Config{ServerName: l.Name, InsecureSkipVerify: true, Certificates: []tls.Certificate{f.ca.pair}})
 	must(t, err)
@@ -104,6 +114,10 @@ func (f *previewRig) testProtocols(t *testing.T) {
 			chat("laptop")(w, r)
 			return
 		}
+		if r.URL.Path == "/users/early" {
+			http.Error(w, "too large", http.StatusRequestEntityTooLarge)
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		_, _ = w.Write(body)
 	}))
@@ -124,6 +138,15 @@ func (f *previewRig) testProtocols(t *testing.T) {
 		if status, got := fetchWith(&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, request); got != string(large) {
 			t.Errorf("echo at %s: got %d with %d bytes", id, status, len(got))
 		}
+
+		early, err := net.Dial("tcp", r.url("")[len("http://"):])
+		must(t, err)
+		_, _ = fmt.Fprintf(early, "POST /users/early HTTP/1.1\r\nHost: a\r\nx-release-tag: %s\r\nContent-Length: %d\r\n\r\n", l.Tag, 4*len(large))
+		go func() { _, _ = early.Write(large) }()
+		if line, err := bufio.NewReader(early).ReadString('\n'); !strings.Contains(line, " 413 ") {
+			t.Errorf("an answer before the upload has ended, at %s: got %q, %v", id, line, err)
+		}
+		_ = early.Close()
 
 		socket, _, err := websocket.DefaultDialer.Dial("ws"+r.url("/users/chat")[4:], http.Header{"X-Release-Tag": {l.Tag}}) //nolint:bodyclose // it has none
 		must(t, err)

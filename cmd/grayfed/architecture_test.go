@@ -101,7 +101,7 @@ var mayImport = map[string][]string{
 	// Tokens are verified by jwx.
 	"edge/filter/auth/jwt": {"federation", "federation/wait", "edge/exchange", "edge/codec", "edge/identity", "edge/filter", "edge/filter/auth", "github.com/lestrrat-go/jwx/v3"},
 	// Previews, on edges and on laptops.
-	"edge/preview":        {"edge/api", "edge/codec", "edge/config", "edge/exchange", "edge/http1", "edge/http2", "edge/preview/wire", "edge/releasetag", "federation", "github.com/coder/websocket"},
+	"edge/preview":        {"edge/api", "edge/codec", "edge/config", "edge/exchange", "edge/http1", "edge/http2", "edge/preview/wire", "edge/releasetag", "federation", "github.com/coder/websocket", "golang.org/x/time/rate"},
 	"edge/preview/wire":   {"github.com/coder/websocket"},
 	"edge/preview/client": {"edge/api", "edge/preview/wire", "github.com/coder/websocket", "golang.org/x/time/rate"},
 	// The status of a release, for people.

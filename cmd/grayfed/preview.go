@@ -150,8 +150,10 @@ func (p *previewing) run(cmd *cobra.Command, edge *api.Client, program []string)
 			return err
 		}
 		relaying, stopRelay := context.WithCancel(context.Background())
+		var relay sync.WaitGroup
+		relay.Go(func() { running.relay(relaying) })
+		defer relay.Wait()
 		defer stopRelay()
-		go running.relay(relaying)
 		defer running.stopGroup(p.stopTimeout)
 		context.AfterFunc(running.running, end)
 		err = p.ready.await(ctx, running.name, log)

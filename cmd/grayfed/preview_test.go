@@ -29,7 +29,7 @@ func startPreview(t *testing.T, edge string, environment ...string) *registered 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return startCommand(t, environment, binary(t), "preview", "user-service", "--edge", edge, "--", "sh", "-c", serverEnv+`=127.0.0.1:$PORT "$0"; exit $?`, self)
+	return startCommand(t, environment, binary(t), "preview", "user-service", "--edge", edge, "--stop-timeout", "1s", "--", "sh", "-c", serverEnv+`=127.0.0.1:$PORT "$0"; exit $?`, self)
 }
 
 func (r *registered) link() string {

@@ -7,12 +7,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/coder/websocket"
+	"golang.org/x/time/rate"
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/preview/wire"
@@ -21,6 +23,10 @@ import (
 
 // defaultDuration applies if the owner names none, unless preview.max_duration is shorter.
 const defaultDuration = 2 * time.Hour
+
+// startBurst is how many previews a token may start before it is limited to one a second. Each
+// start goes to all edges, and into their events.
+const startBurst = 30
 
 // ending is why a preview has ended, as logs, events and metrics name it.
 type ending string
@@ -96,6 +102,10 @@ func (m *Manager) start(a announced, link api.PreviewLink, conn *websocket.Conn)
 			ofToken++
 		}
 	}
+	maps.DeleteFunc(m.starts, func(_ string, l *rate.Limiter) bool { return l.Tokens() >= startBurst })
+	if m.starts[a.Token] == nil {
+		m.starts[a.Token] = rate.NewLimiter(1, startBurst)
+	}
 	switch limits := m.opts.Bootstrap.Preview; {
 	case m.stopping:
 		return problem(http.StatusServiceUnavailable, api.ProblemUnavailable, "the edge is stopping")
@@ -103,6 +113,8 @@ func (m *Manager) start(a announced, link api.PreviewLink, conn *websocket.Conn)
 		return problem(http.StatusForbidden, api.ProblemLimit, "%d previews are open, which is the limit (preview.max_total); grayfed get releases lists them", len(m.all))
 	case ofToken >= limits.MaxPerToken:
 		return problem(http.StatusForbidden, api.ProblemLimit, "this token has %d previews, which is the limit (preview.max_per_token); grayfed get releases lists them", ofToken)
+	case !m.starts[a.Token].Allow():
+		return problem(http.StatusTooManyRequests, api.ProblemBlank, "this token starts previews too often; one a second is allowed")
 	}
 	var dialer *wire.Dialer // set before connected is closed
 	connected := make(chan struct{})

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/codec"
@@ -59,7 +60,8 @@ type Manager struct {
 	routed atomic.Pointer[map[string]*preview] // a copy of all, for requests; never nil
 
 	mu       sync.Mutex
-	all      map[string]*preview // by name
+	all      map[string]*preview      // by name
+	starts   map[string]*rate.Limiter // by token
 	stopping bool
 	gossip   gossipState
 }
@@ -82,6 +84,7 @@ type transport interface {
 // New returns a manager without previews. It starts nothing.
 func New(o Options) *Manager {
 	m := &Manager{opts: o, metrics: newMetrics(o.Registerer), silence: wire.DefaultSilence, all: make(map[string]*preview), gossip: newGossipState()}
+	m.starts = make(map[string]*rate.Limiter)
 	m.routed.Store(new(map[string]*preview))
 	return m
 }

@@ -117,6 +117,10 @@ func (w *WebSocket) Read(p []byte) (n int, err error) {
 // Write implements [io.Writer].
 func (w *WebSocket) Write(p []byte) (int, error) {
 	if err := w.conn.Write(w.ctx, websocket.MessageBinary, p); err != nil {
+		select { // the caller would close the tunnel before Read has found out why it ended
+		case <-w.ctx.Done():
+		case <-time.After(farewell):
+		}
 		return 0, err
 	}
 	return len(p), nil

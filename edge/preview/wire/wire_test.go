@@ -87,7 +87,7 @@ func newRig(t *testing.T, bytesPerSecond int) *rig {
 		r.dropping.Store(true)
 		r.dialer.Close()
 		_, _, _ = r.laptop.Close(), proxyIn.Close(), proxyOut.Close()
-		time.Sleep(time.Minute) // for the proxy
+		time.Sleep(2 * time.Hour) // for the proxy and the program
 	})
 	return r
 }
@@ -109,6 +109,7 @@ const (
 	download = "d" // without an end
 	upload   = "u"
 	greet    = "g"
+	stall    = "s" // as on a breakpoint
 )
 
 func program(conn net.Conn) {
@@ -119,6 +120,8 @@ func program(conn net.Conn) {
 		_, _ = io.Copy(conn, rand.Reader)
 	case upload:
 		_, _ = io.Copy(io.Discard, conn)
+	case stall:
+		time.Sleep(2 * time.Hour)
 	case greet:
 		_, _ = io.WriteString(conn, "hello")
 	}
@@ -160,11 +163,14 @@ func TestSlowLinkKeepsTheTunnelAndOtherRequests(t *testing.T) {
 	}
 }
 
-func TestUnreadResponsesBlockNothing(t *testing.T) {
+func TestUnreadStreamsBlockNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 100<<20)
 		for range 40 {
-			defer r.ask(download).Close()
+			unread, stalled := r.ask(download), r.ask(stall)
+			defer unread.Close()
+			defer stalled.Close()
+			go func() { _, _ = io.Copy(stalled, rand.Reader) }()
 		}
 		time.Sleep(time.Hour) // only keepalives flow
 		r.expectGreeting(t, time.Millisecond)
@@ -194,6 +200,7 @@ func TestOtherSideLearnsWhyItEnded(t *testing.T) {
 		r := newRig(t, 1<<20)
 		r.expectGreeting(t, time.Second)
 		r.edge.End(ReasonExpired)
+		synctest.Wait()
 		if ended, ok := errors.AsType[*EndedError](r.laptop.Err()); !ok || ended.Reason != ReasonExpired {
 			t.Errorf("got %v, want %s", r.laptop.Err(), ReasonExpired)
 		}
