@@ -5,10 +5,13 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strings"
 	"syscall"
 	"time"
 
@@ -70,6 +73,23 @@ func (h *Host) HTTPClient(ca Secret) (*http.Client, error) {
 	}, nil
 }
 
+// Fetch sends a request, and returns the status and the body of the response. A body of more than
+// limit bytes is an error.
+func Fetch(client *http.Client, request *http.Request, limit int) (status int, body []byte, _ error) {
+	response, err := client.Do(request)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer response.Body.Close()
+	switch body, err = io.ReadAll(io.LimitReader(response.Body, int64(limit)+1)); {
+	case err != nil:
+		return 0, nil, fmt.Errorf("read the response of %s: %w", request.URL, err)
+	case len(body) > limit:
+		return 0, nil, fmt.Errorf("the response of %s, with the status %d, has more than %d bytes", request.URL, response.StatusCode, limit)
+	}
+	return response.StatusCode, body, nil
+}
+
 // SecureURLRule describes what [IsSecureURL] accepts.
 const SecureURLRule = "an https URL, or an http URL on loopback"
 
@@ -81,4 +101,11 @@ func IsSecureURL(text string) bool {
 	}
 	addr, _ := netip.ParseAddr(u.Hostname())
 	return u.Scheme == "https" || u.Scheme == "http" && (addr.IsLoopback() || u.Hostname() == "localhost")
+}
+
+// MayFollow reports whether the answer of one URL may send the edge to another. A server that is
+// reached over TLS cannot send it to a plain port of the edge's own machine.
+func MayFollow(from, to string) bool {
+	plain := func(u string) bool { return strings.HasPrefix(strings.ToLower(u), "http:") }
+	return IsSecureURL(to) && (plain(from) || !plain(to))
 }

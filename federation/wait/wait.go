@@ -41,8 +41,11 @@ type Backoff struct {
 // Reset makes First the next delay.
 func (b *Backoff) Reset() { b.last = 0 }
 
-// Sleep waits for the next delay. It reports false if ctx ended first.
-func (b *Backoff) Sleep(ctx context.Context) bool {
+// Next returns the next delay.
+func (b *Backoff) Next() time.Duration {
 	b.last = min(max(2*b.last, b.First), b.Max)
-	return Sleep(ctx, Jitter(b.last))
+	return Jitter(b.last)
 }
+
+// Sleep waits for the next delay. It reports false if ctx ended first.
+func (b *Backoff) Sleep(ctx context.Context) bool { return Sleep(ctx, b.Next()) }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -121,23 +120,16 @@ func (m *method) ask(ctx context.Context, token string) ([]byte, error) {
 	case "bearer":
 		request.Header.Set("Authorization", "Bearer "+m.secret)
 	}
-	response, err := m.client.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
-	switch {
+	switch status, answer, err := filter.Fetch(m.client, request, maxAnswer); {
 	case err != nil:
-		return nil, fmt.Errorf("read the introspection endpoint's answer: %w", err)
-	case response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden:
-		return nil, fmt.Errorf("the introspection endpoint answered %d; check client_id, client_secret and client_auth", response.StatusCode)
-	case response.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("the introspection endpoint answered %d", response.StatusCode)
-	case len(answer) > maxAnswer:
-		return nil, fmt.Errorf("the introspection endpoint's answer has more than %d bytes", maxAnswer)
+		return nil, err
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		return nil, fmt.Errorf("the introspection endpoint answered %d; check client_id, client_secret and client_auth", status)
+	case status != http.StatusOK:
+		return nil, fmt.Errorf("the introspection endpoint answered %d", status)
+	default:
+		return answer, nil
 	}
-	return answer, nil
 }
 
 // judge returns what an answer means, and until when. That is at most until.

@@ -103,7 +103,8 @@ func (s *KeySet) Run(ctx context.Context) {
 	if saved != nil {
 		timeout = fetchWait / 2
 	}
-	for retry := firstRetry; ; saved, timeout = nil, fetchTimeout {
+	retry := wait.Backoff{First: firstRetry, Max: lastRetry}
+	for ; ; saved, timeout = nil, fetchTimeout {
 		s.beginFetch()
 		err := s.refresh(ctx, timeout)
 		if err != nil && saved != nil && s.install(saved) == nil {
@@ -116,23 +117,23 @@ func (s *KeySet) Run(ctx context.Context) {
 		if s.options.Fetched != nil {
 			s.options.Fetched(err)
 		}
-		delay := s.options.Refresh
+		delay := wait.Jitter(s.options.Refresh)
 		switch {
 		case err == nil:
-			retry = firstRetry
+			retry.Reset()
 		case s.current.Load() == nil:
 			s.options.Log.Warn("cannot fetch the JWT key set, refusing its tokens", "error", err)
 		default:
 			s.options.Log.Warn("cannot fetch the JWT key set, keeping the previous one", "error", err)
 		}
 		if err != nil {
-			delay, retry = min(delay, retry), min(2*retry, lastRetry)
+			delay = min(delay, retry.Next())
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.wake:
-		case <-time.After(wait.Jitter(delay)):
+		case <-time.After(delay):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/federation"
 )
 
 const (
@@ -22,13 +23,6 @@ const (
 	// maxSavedAge is how long after its last fetch a saved key set is still used.
 	maxSavedAge = 7 * 24 * time.Hour
 )
-
-// mayFollow reports whether the answer of one URL may send the edge to another. A server that is
-// reached over TLS cannot send it to a plain port of its own machine.
-func mayFollow(from, to string) bool {
-	plain := func(u string) bool { return strings.HasPrefix(strings.ToLower(u), "http:") }
-	return filter.IsSecureURL(to) && (plain(from) || !plain(to))
-}
 
 // fetch returns the text of the JWK set.
 func (s *KeySet) fetch(ctx context.Context) ([]byte, error) {
@@ -48,7 +42,7 @@ func (s *KeySet) fetch(ctx context.Context) ([]byte, error) {
 		return nil, fmt.Errorf("read the discovery document: %w", err)
 	case provider.Issuer != s.options.Issuer: // OpenID Connect Discovery 1.0, section 4.3
 		return nil, fmt.Errorf("the discovery document is that of the issuer %.200q", provider.Issuer)
-	case !mayFollow(s.options.Issuer, provider.Keys):
+	case !filter.MayFollow(s.options.Issuer, provider.Keys):
 		return nil, fmt.Errorf("the discovery document has the jwks_uri %.200q, and one with TLS is needed", provider.Keys)
 	}
 	return s.get(ctx, provider.Keys)
@@ -65,27 +59,16 @@ func (s *KeySet) get(ctx context.Context, address string) ([]byte, error) {
 	request.Header.Set("Accept", "application/jwk-set+json, application/json")
 	client := *s.options.Client
 	client.CheckRedirect = func(next *http.Request, via []*http.Request) error {
-		if len(via) > maxRedirects || !mayFollow(via[len(via)-1].URL.String(), next.URL.String()) {
+		if len(via) > maxRedirects || !filter.MayFollow(via[len(via)-1].URL.String(), next.URL.String()) {
 			return errors.New("too many redirects, or one to a URL without TLS")
 		}
 		return nil
 	}
-	response, err := client.Do(request)
-	if err != nil {
-		return nil, err
+	status, data, err := filter.Fetch(&client, request, maxResponseBytes)
+	if err == nil && status != http.StatusOK {
+		return nil, fmt.Errorf("get %s: status %d", address, status)
 	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("get %s: status %d", address, response.StatusCode)
-	}
-	data, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
-	if err != nil {
-		return nil, fmt.Errorf("get %s: %w", address, err)
-	}
-	if len(data) > maxResponseBytes {
-		return nil, fmt.Errorf("get %s: the response has more than %d bytes", address, maxResponseBytes)
-	}
-	return data, nil
+	return data, err
 }
 
 // load returns the saved key set, or nil.
@@ -101,7 +84,6 @@ func (s *KeySet) load() []byte {
 }
 
 // save writes the key set to its file, and removes the files that have become too old to be used.
-// It does not sync: a file that a crash has damaged is not a key set, and is ignored.
 func (s *KeySet) save(data []byte) error {
 	if s.options.File == "" {
 		return nil
@@ -116,14 +98,8 @@ func (s *KeySet) save(data []byte) error {
 			_ = os.Remove(filepath.Join(folder, entry.Name()))
 		}
 	}
-	file, err := os.CreateTemp(folder, "new-")
-	if err != nil {
+	return federation.ReplaceFile(s.options.File, func(w io.Writer) error {
+		_, err := w.Write(data)
 		return err
-	}
-	defer os.Remove(file.Name())
-	_, err = file.Write(data)
-	if err := errors.Join(err, file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(file.Name(), s.options.File)
+	})
 }

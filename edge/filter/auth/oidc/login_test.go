@@ -231,12 +231,12 @@ func TestOnlyATrustedProxyDecidesTheRedirectURI(t *testing.T) {
 
 func TestDiscovery(t *testing.T) {
 	for warning, edit := range map[string]func(map[string]any){
-		"calls itself":          func(d map[string]any) { d["issuer"] = "https://other.test" },
-		"lacks":                 func(d map[string]any) { delete(d, "token_endpoint") },
-		"is not an https URL":   func(d map[string]any) { d["token_endpoint"] = "http://127.0.0.1:9081/" },
-		"javascript":            func(d map[string]any) { d["end_session_endpoint"] = "javascript:alert(1)" },
-		"in at most 256 KiB":    func(d map[string]any) { d["padding"] = strings.Repeat("a", 300<<10) },
-		"certificate signed by": nil,
+		"calls itself":               func(d map[string]any) { d["issuer"] = "https://other.test" },
+		"lacks":                      func(d map[string]any) { delete(d, "token_endpoint") },
+		"is not an https URL":        func(d map[string]any) { d["token_endpoint"] = "http://127.0.0.1:9081/" },
+		"javascript":                 func(d map[string]any) { d["end_session_endpoint"] = "javascript:alert(1)" },
+		"has more than 262144 bytes": func(d map[string]any) { d["padding"] = strings.Repeat("a", 300<<10) },
+		"certificate signed by":      nil,
 	} {
 		s := newSite(t, authtest.Options{TLS: true})
 		if edit != nil {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -72,15 +71,16 @@ func (p *provider) Run(ctx context.Context) {
 	defer p.client.CloseIdleConnections()
 	err := p.discover(ctx)
 	close(p.tried)
-	for retry := firstRetry; ctx.Err() == nil; {
+	retry := wait.Backoff{First: firstRetry, Max: lastRetry}
+	for ctx.Err() == nil {
 		p.record("discovery", err)
-		delay := discoveryInterval
+		delay := wait.Jitter(discoveryInterval)
 		if err != nil {
-			delay, retry = retry, min(2*retry, lastRetry)
+			delay = retry.Next()
 		} else {
-			retry = firstRetry
+			retry.Reset()
 		}
-		if wait.Sleep(ctx, wait.Jitter(delay)) {
+		if wait.Sleep(ctx, delay) {
 			err = p.discover(ctx)
 		}
 	}
@@ -102,9 +102,7 @@ func (p *provider) discover(ctx context.Context) error {
 		return errors.New("the discovery document lacks authorization_endpoint or token_endpoint")
 	}
 	for _, endpoint := range []string{e.Authorization, e.Token, e.Revocation, e.EndSession} {
-		// A provider elsewhere must not direct calls to the edge's own machine.
-		downgrades := strings.HasPrefix(p.issuer, "https:") && !strings.HasPrefix(endpoint, "https:")
-		if endpoint != "" && (downgrades || !filter.IsSecureURL(endpoint) || strings.ContainsFunc(endpoint, isNotVisible)) {
+		if endpoint != "" && (!filter.MayFollow(p.issuer, endpoint) || strings.ContainsFunc(endpoint, isNotVisible)) {
 			return fmt.Errorf("the endpoint %s is not an https URL", federation.Quote(endpoint))
 		}
 	}
@@ -139,19 +137,13 @@ func (p *provider) call(ctx context.Context, request *http.Request, result any) 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	request.Header.Set("Accept", "application/json")
-	response, err := p.client.Do(request.WithContext(ctx))
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponse))
-	switch {
+	switch status, body, err := filter.Fetch(p.client, request.WithContext(ctx), maxResponse); {
 	case err != nil:
-		return fmt.Errorf("reading %s: %w", request.URL, err)
-	case response.StatusCode != http.StatusOK:
-		return statusError(response.StatusCode, body)
+		return err
+	case status != http.StatusOK:
+		return statusError(status, body)
 	case result != nil && json.Unmarshal(body, result) != nil: // its error may quote a token
-		return fmt.Errorf("%s did not answer with the expected JSON in at most %d KiB", request.URL, maxResponse>>10)
+		return fmt.Errorf("%s did not answer with the expected JSON", request.URL)
 	}
 	return nil
 }
