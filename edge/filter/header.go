@@ -57,6 +57,27 @@ func (r *Request) RemoveHeaders(names []string) {
 	r.Request.Body = body
 }
 
+// RemoveCookies removes the cookies for which remove returns true; see [exchange.Fields.Cookies]. If
+// there are such cookies, the others are joined into one field.
+func (r *Request) RemoveCookies(remove func(pair string) bool) {
+	header, start, found := &r.Request.Header, len(r.Text), false
+	for pair := range header.Cookies {
+		if remove(pair) {
+			found = true
+		} else {
+			r.Text = append(append(r.Text, "; "...), pair...)
+		}
+	}
+	switch {
+	case !found:
+		r.Text = r.Text[:start]
+	case len(r.Text) == start:
+		header.Del(exchange.FieldCookie)
+	default:
+		header.Set(exchange.FieldCookie, exchange.View(r.Text[start+len("; "):]))
+	}
+}
+
 type trailerFilter struct {
 	Body
 	names []string

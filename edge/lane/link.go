@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/grayfed/grayfed/edge/codec"
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
 	"github.com/grayfed/grayfed/edge/releasetag"
@@ -76,22 +75,11 @@ func (a *Assigner) checkLink(r *filter.Request, tag releasetag.Tag) *filter.Loca
 
 // TakeCookie removes the tester's cookie from the request, and keeps its tag for [Assigner.Assign].
 func (s *Request) TakeCookie(r *filter.Request) {
-	header, start := &r.Request.Header, len(r.Text)
-	for _, field := range header.All() {
-		for rest := field.Value; field.ID == exchange.FieldCookie && rest != ""; {
-			var pair string
-			pair, rest, _ = strings.Cut(rest, ";")
-			pair = codec.TrimSpace(pair)
-			if token, ours := strings.CutPrefix(pair, releasetag.Parameter+"="); !ours && pair != "" {
-				r.Text = append(append(r.Text, pair...), "; "...)
-			} else if ours && s.cookie.Release == "" {
-				s.cookie, _ = releasetag.ParseToken(token)
-			}
+	r.RemoveCookies(func(pair string) bool {
+		token, ours := strings.CutPrefix(pair, releasetag.Parameter+"=")
+		if ours && s.cookie.Release == "" {
+			s.cookie, _ = releasetag.ParseToken(token)
 		}
-	}
-	if len(r.Text) > start {
-		header.Set(exchange.FieldCookie, exchange.View(r.Text[start:len(r.Text)-len("; ")]))
-	} else {
-		header.Del(exchange.FieldCookie)
-	}
+		return ours
+	})
 }

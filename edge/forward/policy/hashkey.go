@@ -42,24 +42,12 @@ func validateKeys(keys []HashKey) error {
 	return nil
 }
 
-// cookie returns the value of the first cookie of that name (RFC 6265, section
-// 4.2.1; HTTP/2 may split the field, RFC 9113, section 8.2.3).
+// cookie returns the value of the first cookie of that name.
 func cookie(header *exchange.Fields, name string) string {
-	for _, field := range header.All() {
-		if field.ID != exchange.FieldCookie {
-			continue
-		}
-		for rest := field.Value; rest != ""; {
-			pair := rest
-			if end := strings.IndexByte(rest, ';'); end >= 0 {
-				pair, rest = rest[:end], rest[end+1:]
-			} else {
-				rest = ""
-			}
-			if after, ok := strings.CutPrefix(codec.TrimSpace(pair), name); ok {
-				if value, ok := strings.CutPrefix(codec.TrimSpace(after), "="); ok {
-					return value
-				}
+	for pair := range header.Cookies {
+		if after, ok := strings.CutPrefix(pair, name); ok {
+			if value, ok := strings.CutPrefix(codec.TrimSpace(after), "="); ok {
+				return value
 			}
 		}
 	}

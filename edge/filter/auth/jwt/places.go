@@ -28,12 +28,10 @@ func (m *method) token(r *filter.Request) (token string, outcome auth.Outcome) {
 			outcome = auth.Malformed
 		}
 	}
-	for i := 0; m.options.Cookie != "" && i < r.Request.Header.Len(); i++ {
-		if field := r.Request.Header.At(i); field.ID == exchange.FieldCookie {
-			for pair := range strings.SplitSeq(field.Value, ";") {
-				if value, ok := cookieValue(pair, m.options.Cookie); ok && value != "" {
-					found(value, auth.Accepted)
-				}
+	if m.options.Cookie != "" {
+		for pair := range r.Request.Header.Cookies {
+			if value, ok := cookieValue(pair, m.options.Cookie); ok && value != "" {
+				found(value, auth.Accepted)
 			}
 		}
 	}
@@ -69,23 +67,8 @@ func (m *method) Forward(r *filter.Request, accepted bool) {
 	if accepted && o.StripToken {
 		keep = ""
 	}
-	for i := range header.Len() {
-		field, start := header.At(i), len(r.Text)
-		if field.ID != exchange.FieldCookie {
-			continue
-		}
-		for pair := range strings.SplitSeq(field.Value, ";") {
-			if value, ok := cookieValue(pair, o.Cookie); !ok || value == keep {
-				r.Text = append(append(r.Text, pair...), ';')
-			}
-		}
-		if rest := exchange.View(r.Text[start:]); len(rest) <= len(field.Value) {
-			field.Value = strings.Trim(rest, "; \t")
-		} else { // nothing was removed
-			r.Text = r.Text[:start]
-		}
-	}
-	if value, _ := header.Get(exchange.FieldCookie); value == "" && header.Count(exchange.FieldCookie) == 1 {
-		header.Del(exchange.FieldCookie)
-	}
+	r.RemoveCookies(func(pair string) bool {
+		value, ok := cookieValue(pair, o.Cookie)
+		return ok && value != keep
+	})
 }

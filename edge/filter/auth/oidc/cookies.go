@@ -39,21 +39,16 @@ type cookies struct {
 
 func (n cookieName) read(r *filter.Request) (c cookies) {
 	isSecure := secure(r)
-	for _, f := range r.Request.Header.All() {
-		if f.ID != exchange.FieldCookie {
+	for pair := range r.Request.Header.Cookies {
+		rest, hasPrefix, own := n.cut(pair)
+		if !own || hasPrefix != isSecure {
 			continue
 		}
-		for pair := range strings.SplitSeq(f.Value, ";") {
-			rest, hasPrefix, own := n.cut(pair)
-			if !own || hasPrefix != isSecure {
-				continue
-			}
-			switch suffix, value, _ := strings.Cut(rest, "="); {
-			case suffix == browserSuffix:
-				c.browser = value
-			case len(suffix) == 1 && suffix[0]-'0' < maxParts:
-				c.parts[suffix[0]-'0'] = value
-			}
+		switch suffix, value, _ := strings.Cut(rest, "="); {
+		case suffix == browserSuffix:
+			c.browser = value
+		case len(suffix) == 1 && suffix[0]-'0' < maxParts:
+			c.parts[suffix[0]-'0'] = value
 		}
 	}
 	return c
@@ -61,7 +56,7 @@ func (n cookieName) read(r *filter.Request) (c cookies) {
 
 // cut returns the rest of a cookie that begins with n.
 func (n cookieName) cut(pair string) (rest string, hasPrefix, own bool) {
-	rest, hasPrefix = strings.CutPrefix(strings.TrimLeft(pair, " \t"), hostPrefix)
+	rest, hasPrefix = strings.CutPrefix(pair, hostPrefix)
 	rest, own = strings.CutPrefix(rest, string(n))
 	return rest, hasPrefix, own
 }
@@ -77,28 +72,10 @@ func (c *cookies) sealed() string {
 
 // remove takes the authenticator's cookies out of a request, and leaves the others as they are.
 func (n cookieName) remove(r *filter.Request) {
-	header, start := &r.Request.Header, len(r.Text)
-	found := false
-	for _, f := range header.All() {
-		if f.ID != exchange.FieldCookie {
-			continue
-		}
-		for pair := range strings.SplitSeq(f.Value, ";") {
-			if _, _, own := n.cut(pair); own {
-				found = true
-			} else if pair = strings.Trim(pair, " \t"); pair != "" {
-				r.Text = append(append(r.Text, "; "...), pair...)
-			}
-		}
-	}
-	switch {
-	case !found:
-		r.Text = r.Text[:start]
-	case len(r.Text) == start:
-		header.Del(exchange.FieldCookie)
-	default:
-		header.Set(exchange.FieldCookie, exchange.View(r.Text[start+len("; "):]))
-	}
+	r.RemoveCookies(func(pair string) bool {
+		_, _, own := n.cut(pair)
+		return own
+	})
 }
 
 // set returns the field that sets a cookie. An empty value deletes it. With a maxAge of 0, it
