@@ -65,4 +65,15 @@ func TestAuthenticatorsInEtcd(t *testing.T) {
 	pruned.Prune = true
 	at.refuses("shop", api.ActionApply, pruned, api.ProblemRisk, "unprotected")
 	expect("/a", 401)
+
+	// A wider route that was open before says nothing about the paths that now fall to it.
+	for _, open := range []string{"public", "{any: [keys], optional: true}"} {
+		rest := authenticator("other") + strings.Replace(public, "}", ", auth: "+open+"}", 1)
+		at.apply("shop", rest)
+		pruned = proposal(rest)
+		pruned.Prune = true
+		at.refuses("shop", api.ActionApply, pruned, api.ProblemRisk, "unprotected")
+	}
+	at.apply("shop", strings.Replace(protected, "auth: keys", "auth: public", 1))
+	expect("/a", 200)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/api"
 	"github.com/grayfed/grayfed/edge/config"
+	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 	"github.com/grayfed/grayfed/federation/rollout"
 )
@@ -47,13 +48,31 @@ func (p *planner) checkInstances(plan *api.Plan, changes config.Changes, states 
 func (p *planner) checkProtection(plan *api.Plan, reroutes []config.Reroute) {
 	seen := make(map[string]bool)
 	for _, r := range reroutes {
-		if wasProtected := r.Before.Auth != "" && r.Before.Auth != "public"; !wasProtected || r.After.Route == "" || r.After.Auth != "" || seen[r.Before.Route] || len(seen) == maxExamples {
+		if seen[r.Before.Route] || len(seen) == maxExamples || !p.opens(r) {
 			continue
 		}
 		seen[r.Before.Route] = true
 		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskUnprotected, FileProblem: api.FileProblem(p.problemAt(config.Ref{Kind: config.KindRoute, Name: r.After.Route}, "spec",
-			fmt.Sprintf("a route without auth for %s, which route %s has protected with %s", r.Request, r.Before.Route, r.Before.Auth), "auth, or anybody can send these requests"))})
+			fmt.Sprintf("a route that needs no credentials for %s, which route %s has protected with %s", r.Request, r.Before.Route, r.Before.Auth), "auth, or anybody can send these requests"))})
 	}
+}
+
+// opens reports whether a request needs fewer credentials than before, and the change does not say that
+// this is meant. It says so by giving the request's new route auth: public or optional.
+func (p *planner) opens(r config.Reroute) bool {
+	before, after := accessOf(p.before, r.Before.Route), accessOf(p.after, r.After.Route)
+	if !before.Protected || r.After.Route == "" || after.Protected && (!after.Optional || before.Optional) {
+		return false
+	}
+	return !after.Public && !after.Optional || accessOf(p.before, r.After.Route) == after
+}
+
+// accessOf returns the zero value if there is no such route.
+func accessOf(docs *config.Documents, id string) route.Access {
+	if n, found := slices.BinarySearchFunc(docs.Routes, id, func(r *config.Route, id string) int { return strings.Compare(r.ID, id) }); found {
+		return docs.Routes[n].Access()
+	}
+	return route.Access{}
 }
 
 func specOf(docs *config.Documents, ref config.Ref) *rollout.Spec {
