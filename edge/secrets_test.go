@@ -136,6 +136,17 @@ func TestSecretAlteredInEtcdIsNotUsed(t *testing.T) {
 	f.expect("a", "two")
 }
 
+func TestInvalidSecretFileIsLogged(t *testing.T) {
+	folder := t.TempDir()
+	f := startFleet(t, 1, func(_ *fleet, p *config.Bootstrap) { p.Secrets.Folder = folder })
+	at := f.edges[0]
+	at.writeSecretFile("token", "one")
+	at.apply("default", f.route("a", "${secret:token}"))
+	must(t, os.Remove(filepath.Join(folder, "token")))
+	at.says(`"level":"WARN"`, "secret rejected", "which is not set")
+	f.expect("a", "one")
+}
+
 func TestSecretFilesOfDocumentsFromFiles(t *testing.T) {
 	f := startFleet(t, 1, fromFolder("${secret:token}"))
 	at := f.edges[0]

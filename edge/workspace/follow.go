@@ -307,6 +307,13 @@ func (m *Manager) setState(old, next *state) {
 			}
 		}
 	}
+	for _, problem := range next.documents.StaleSecrets {
+		if !slices.Contains(old.documents.StaleSecrets, problem) {
+			text := problem.String()
+			m.log.Warn("secret rejected, keeping its previous value", "problem", text)
+			m.opts.Publish(api.Event{Type: api.EventDocumentsRejected, Detail: text})
+		}
+	}
 	next.usable = next.usable || complete
 	m.state.Store(next)
 	m.activating.Store(false)
