@@ -36,9 +36,13 @@ func apiRoute(r *config.Route) api.Route {
 	}
 	for _, f := range r.FilterChain() {
 		result.Filters = append(result.Filters, f.Key)
-		if limits, ok := f.Config.(ratelimit.Limits); ok && result.RateLimit == nil {
-			result.RateLimit = &api.RateLimit{RPM: limits[0].RPM + 60*limits[0].RPS, Burst: limits[0].Rate().Burst}
+		limits, _ := f.Config.(ratelimit.Limits)
+		for _, l := range limits {
+			result.RateLimits = append(result.RateLimits, api.RateLimit{RPM: l.RPM + 60*l.RPS, Burst: l.Rate().Burst, Key: l.Key, Global: l.Scope == ratelimit.ScopeGlobal})
 		}
+	}
+	if result.RateLimits != nil {
+		result.RateLimit = &result.RateLimits[0]
 	}
 	rule := &r.Rewrite
 	if !rule.Path.Empty() || rule.Host != rewrite.HostKeep {

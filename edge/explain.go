@@ -34,7 +34,7 @@ func (e explainer) Explain(r api.ExplainRequest) api.Explanation {
 func (e explainer) answer(x gateway.Explanation) api.Explanation {
 	result := api.Explanation{
 		Outcome: outcomeOf(&x), Status: x.Status, Detail: x.Detail,
-		Route: x.Route, Service: x.Service, Release: x.Release, Subset: x.Subset, Reason: x.Reason,
+		Route: x.Route, Service: x.Service, User: x.User, Release: x.Release, Subset: x.Subset, Reason: x.Reason,
 		RefusedTag: x.RefusedTag, RefusedTagReason: x.RefusedTagReason,
 	}
 	if x.UpstreamPath != "" {

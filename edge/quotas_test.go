@@ -127,6 +127,10 @@ func TestOrderOfAddressesAuthAndLimits(t *testing.T) {
 	e := startQuotaEdges(t, 1, nil,
 		"id: a, auth: keys, rate_limit: [{ name: all, rpm: 1, burst: 2, scope: global }, { rpm: 1, burst: 6, key: client_ip }]",
 		"id: b, auth: keys, addresses: { deny_file: denied }")[0]
+	routes, err := e.api.Routes(t.Context())
+	if must(t, err); fmt.Sprint(routes.Routes[0].RateLimits) != "[{1 6 [client_ip] false} {1 2 [] true}]" {
+		t.Errorf("the API lists the limits %+v", routes.Routes[0].RateLimits)
+	}
 	e.expectStatuses("/a", "wrong", 401, 401, 401) // strangers do not drain the limit of all
 	e.expectStatuses("/a", "one", 200, 200, 429, 429)
 	e.expectStatuses("/a", "wrong", 401, 429) // guessing ends

@@ -22,10 +22,15 @@ func newExplainCommand() *cobra.Command {
 		Long: `Shows how an edge would route a request, without sending it: the route, the release, the
 selected instance, and the path and host that the instance would receive. A table lists
 the rungs, which are the steps in which the edge looks for an instance, and why each was
-selected or skipped.`,
+selected or skipped.
+
+Credentials in --header are checked, and the output says why they or a release tag are refused.
+No quota is used. The request has no client certificate, so mtls refuses it. An external
+authorization service is not asked, and counts as consenting.`,
 		Example: `  grayfed explain /api/v1/users/42 --release-tag v2-beta
   grayfed explain '/api/v1/users/42?lang=en' --method POST --host api.example.com
-  grayfed explain / --header 'x-tenant: acme' -o json`,
+  grayfed explain / --header 'x-tenant: acme' -o json
+  grayfed explain /orders/7 -H "authorization: Bearer $TOKEN" --client-ip 203.0.113.9`,
 		Args: argumentCount(1, 1, "name one path: grayfed explain /api/v1/users/42"),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			request.Path, request.Query, _ = strings.Cut(args[0], "?")
@@ -40,7 +45,7 @@ selected or skipped.`,
 	flags.StringVar(&request.Method, "method", "GET", "method of the request")
 	flags.StringVar(&request.Host, "host", "", "Host header of the request")
 	flags.StringVar(&request.Tag, "release-tag", "", "value of the x-release-tag header")
-	flags.StringVar(&request.ClientIP, "client-ip", "", "address of the client, for routes and releases that accept tags only from some networks")
+	flags.StringVar(&request.ClientIP, "client-ip", "", "address of the client, for routes with addresses, and releases that accept tags only from some networks")
 	flags.StringArrayVarP(&headers, "header", "H", nil, "request header, NAME:VALUE (repeatable)")
 	completeWords(command, "method", "GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 	complete(command, "release-tag", to.live(releaseNames))
@@ -74,10 +79,13 @@ func explainTable(request api.ExplainRequest, e *api.Explanation) string {
 		}
 	}
 	for _, fact := range [][2]string{
-		{"detail", e.Detail}, {"route", e.Route}, {"upstream", upstream}, {"service", e.Service}, {"release", e.Release},
+		{"detail", e.Detail}, {"route", e.Route}, {"user", e.User}, {"upstream", upstream}, {"service", e.Service}, {"release", e.Release},
 		{"subset", e.Subset}, {"rung", e.Rung}, {"zone", e.Zone}, {"reason", e.Reason},
 	} {
 		field(fact[0], fact[1])
+	}
+	if e.Reason == "address-denied" && request.ClientIP == "" {
+		field("hint", "the route checks addresses, so name the client's with --client-ip")
 	}
 	if e.RefusedTag != "" {
 		field("refused", "the tag of release "+e.RefusedTag+": "+e.RefusedTagReason)

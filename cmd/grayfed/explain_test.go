@@ -29,6 +29,15 @@ func TestExplain(t *testing.T) {
 	}
 }
 
+func TestExplainAsksForTheClientAddress(t *testing.T) {
+	e := &api.Explanation{Outcome: api.OutcomeLocalReply, Status: 403, Reason: "address-denied"}
+	for address, want := range map[string]bool{"": true, "192.0.2.1": false} {
+		if got := explainTable(api.ExplainRequest{ClientIP: address}, e); strings.Contains(got, "--client-ip") != want {
+			t.Errorf("address %q:\n%s", address, got)
+		}
+	}
+}
+
 func TestExplainWhatGoesNowhere(t *testing.T) {
 	edge := newStandIn(t, false)
 	for outcome, c := range map[string]struct {

@@ -145,3 +145,12 @@ func TestTokens(t *testing.T) {
 		t.Errorf("the flag does not win: %d, %s", code, &out)
 	}
 }
+
+func TestRoutesTableHasAllRateLimits(t *testing.T) {
+	got := routesTable(&api.Routes{Routes: []api.Route{{RateLimits: []api.RateLimit{
+		{RPM: 60, Burst: 1}, {RPM: 600, Burst: 60, Key: []string{"claim sub", "path"}, Global: true},
+	}}}})
+	if want := "60/min, burst 1; 600/min per claim sub and path, burst 60, global\n"; !strings.HasSuffix(got, want) {
+		t.Errorf("%q is missing in\n%s", want, got)
+	}
+}

@@ -222,10 +222,10 @@ func releasesTable(list *api.Releases) string {
 func routesTable(list *api.Routes) string {
 	var rows [][]string
 	for _, r := range list.Routes {
-		limit := ""
-		if r.RateLimit != nil {
-			limit = fmt.Sprintf("%d/min, burst %d", r.RateLimit.RPM, r.RateLimit.Burst)
+		if r.RateLimits == nil && r.RateLimit != nil { // from an edge of an earlier version
+			r.RateLimits = []api.RateLimit{*r.RateLimit}
 		}
+		limit := strings.Join(collect(r.RateLimits, rateLimit), "; ")
 		methods := cmp.Or(strings.Join(r.Methods, ","), "any")
 		rows = append(rows, []string{
 			r.ID, strconv.Itoa(r.Priority), r.Host, r.Path, methods, matches(r.Headers, r.Query), r.Service, r.Tags, r.Auth, limit,
@@ -233,6 +233,18 @@ func routesTable(list *api.Routes) string {
 	}
 	head := []string{"ROUTE", "PRIORITY", "HOST", "PATH", "METHODS", "MATCHES", "SERVICE", "TAGS", "AUTH", "RATE LIMIT"}
 	return formatTable(head, rows, "no route is declared")
+}
+
+// rateLimit formats a limit as "600/min per claim sub, burst 60, global".
+func rateLimit(l api.RateLimit) string {
+	text := fmt.Sprintf("%d/min", l.RPM)
+	if len(l.Key) > 0 {
+		text += " per " + strings.Join(l.Key, " and ")
+	}
+	if text += fmt.Sprintf(", burst %d", l.Burst); l.Global {
+		text += ", global"
+	}
+	return text
 }
 
 // matches formats a route's conditions on headers and query parameters.

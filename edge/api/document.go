@@ -32,12 +32,14 @@ type Route struct {
 	ResponseHeaders *HeaderChanges `json:"response_headers,omitempty"`
 
 	// Filters names the route's filters in the order in which they run.
-	Filters   []string   `json:"filters,omitempty"`
-	RateLimit *RateLimit `json:"rate_limit,omitempty"`
-	Timeouts  Timeouts   `json:"timeouts"`
-	Retries   int        `json:"retries"`
-	File      string     `json:"file,omitempty"`
-	Line      int        `json:"line,omitempty"`
+	Filters []string `json:"filters,omitempty"`
+	// RateLimits are in the order in which they run. RateLimit is the first of them.
+	RateLimit  *RateLimit  `json:"rate_limit,omitempty"`
+	RateLimits []RateLimit `json:"rate_limits,omitempty"`
+	Timeouts   Timeouts    `json:"timeouts"`
+	Retries    int         `json:"retries"`
+	File       string      `json:"file,omitempty"`
+	Line       int         `json:"line,omitempty"`
 }
 
 // Rewrite changes a request's path and host. At most one of the first three fields is set.
@@ -76,10 +78,14 @@ type Match struct {
 	Present *bool  `json:"present,omitempty"`
 }
 
-// RateLimit is the token bucket of a route's first limit. The route's settings have all of them.
+// RateLimit is one of a route's rate limits.
 type RateLimit struct {
 	RPM   int `json:"rpm"`
 	Burst int `json:"burst"`
+	// Key is what has a bucket of its own, such as "claim sub". Without it, the route has one bucket.
+	Key []string `json:"key,omitempty"`
+	// Global says that the limit holds for all edges together.
+	Global bool `json:"global,omitempty"`
 }
 
 // Timeouts are a route's time limits. "0s" means that a limit is not set.

@@ -37,6 +37,8 @@ type Explanation struct {
 	Route   string `json:"route,omitempty"`
 	Service string `json:"service,omitempty"`
 	Release string `json:"release,omitempty"`
+	// User is the claim sub, if the route's auth lets the request pass.
+	User string `json:"user,omitempty"`
 	// Path is the normalized path that routes match. UpstreamPath and UpstreamHost are sent to the
 	// instance, after rewriting. All are empty if the request would not be forwarded.
 	Path         string `json:"path,omitempty"`

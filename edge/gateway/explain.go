@@ -34,6 +34,7 @@ type Explanation struct {
 	UpstreamPath, UpstreamHost string
 
 	Route, Service  string
+	User            string           // the claim sub
 	NearMisses      []route.NearMiss // routes that almost match, nearest first
 	Tag             route.RequestTag
 	Release, Subset string
@@ -69,6 +70,7 @@ func (g *Gateway) Explain(q Query) (e Explanation) {
 	}
 	e.Path, e.Release, e.Subset, e.Reason = r.Path, r.Release, r.forward.Subset(), r.routingReason()
 	e.RefusedTag, e.RefusedTagReason = r.lane.Refused()
+	e.User = r.Identity.Claim("sub")
 	if r.route != nil {
 		e.Route, e.Service, e.Tag = r.route.forward.ID, r.route.forward.Service, r.Tag
 	}

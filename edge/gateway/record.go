@@ -131,6 +131,9 @@ func (r *activeRequest) log(duration time.Duration) {
 	l.Status, l.RequestBytes, l.ResponseBytes = r.status(), x.RequestBytes, x.ResponseBytes
 	l.Duration, l.UpstreamDuration, l.Retries, l.Through = duration, f.UpstreamDuration, f.Retries, f.Through()
 	l.RefusedTag, l.RefusedTagReason = r.lane.Refused()
+	if r.Identity != nil {
+		l.User = r.Identity.Claim("sub")
+	}
 	if f.GRPC {
 		l.GRPCStatus = grpcwire.Status(&x.Response)
 	}

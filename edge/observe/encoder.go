@@ -47,6 +47,7 @@ func (e *encoder) encode(out []byte, r *Record) []byte {
 	if e.query {
 		l = l.optional("query", r.Query)
 	}
+	l = l.optional("user", r.User)
 	l = l.optional("refused_tag", r.RefusedTag)
 	l = l.optional("refused_tag_reason", r.RefusedTagReason)
 	l = l.optional("through_edge", r.Through)

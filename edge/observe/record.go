@@ -12,6 +12,7 @@ type Record struct {
 	ID          string
 	PeerAddress netip.AddrPort // the other end of the connection
 	ClientIP    string         // the client behind trusted proxies; defaults to the peer's IP
+	User        string         // the claim sub, if the route's auth has let the request pass
 	From        string         // the edge that forwarded the request to this one, if any
 
 	Request
@@ -49,9 +50,9 @@ type LastAttempt struct {
 }
 
 // texts returns all strings of the record, for copying.
-func (r *Record) texts() [27]*string {
+func (r *Record) texts() [28]*string {
 	return [...]*string{
-		&r.ID, &r.ClientIP, &r.From, &r.GRPCStatus, &r.Error, &r.Phase, &r.Fault,
+		&r.ID, &r.ClientIP, &r.User, &r.From, &r.GRPCStatus, &r.Error, &r.Phase, &r.Fault,
 		&r.Method, &r.Scheme, &r.Host, &r.Path, &r.Query, &r.Proto, &r.UserAgent, &r.TraceID,
 		&r.Route, &r.Service, &r.Release, &r.Subset, &r.Zone, &r.Rung, &r.Reason, &r.RefusedTag, &r.RefusedTagReason,
 		&r.Instance, &r.InstanceAddress, &r.Through,

@@ -261,6 +261,22 @@ func TestWiderRoutesDoNotAnswerForProtectedOnes(t *testing.T) {
 	r.awaitLog("route site may not answer")
 }
 
+func TestLogAndExplainNameTheUser(t *testing.T) {
+	r := newRig(t, authenticator("a", "", "")+"- {id: r, upstream: users, auth: a, rate_limit: {rpm: 1, key: claim sub}}\n")
+	e := r.Gateway.Explain(gateway.Query{Path: "/", Header: []exchange.Field{{Name: "Authorization", Value: "Bearer " + token("a", `"sub":"ann"`)}}})
+	if e.User != "ann" {
+		t.Errorf("explained with user %q", e.User)
+	}
+	r.Ask("GET", "/", bearer("a", `"sub":"ann"`)).Expect(t, 200, "")
+	r.awaitLog(`"user":"ann"}`)
+	r.Ask("GET", "/", bearer("a", `"sub":"ann"`))
+	r.awaitLog(`"user":"ann","error":"rate_limit default"`)
+	r.Ask("GET", "/", bearer("b", `"sub":"forged"`))
+	if r.awaitLog("signature"); strings.Count(r.Log.String(), `"user":`) != 2 {
+		t.Errorf("a refused request has a user:\n%s", r.Log.String())
+	}
+}
+
 func TestExplainSaysWhy(t *testing.T) {
 	r := newRig(t, authenticator("a", "", "")+"- {id: r, upstream: users, auth: {any: [a], claims: {plan: [pro]}}}\n")
 	e := r.Gateway.Explain(gateway.Query{Path: "/", Header: []exchange.Field{{Name: "Authorization", Value: "Bearer " + token("a", `"plan":"free"`)}}})
