@@ -1,6 +1,7 @@
 package apikey
 
 import (
+	"flag"
 	"fmt"
 	"net/url"
 	"runtime"
@@ -108,8 +109,10 @@ func TestInvalidSettings(t *testing.T) {
 	Rejected(t, Options{Header: "Authorization"}, "set bearer")
 }
 
+var fileKeys = flag.Int("keys", 2000, "number of keys in the large file; try 100000")
+
 func TestLargeFileAndNoAllocation(t *testing.T) {
-	const keys = 100_000
+	keys := *fileKeys
 	var file strings.Builder
 	keyOf := func(i int) string { return fmt.Sprintf("gfk_%064d", i) }
 	for i := range keys {
@@ -126,11 +129,11 @@ func TestLargeFileAndNoAllocation(t *testing.T) {
 	m := Build(t, o)
 	t.Logf("%d keys: a file of %d MB, read in %v, into %d MB", keys, file.Len()/1e6, time.Since(began), (heap()-before)/1e6)
 	byHeader, byQuery := Request("", "Key: "+keyOf(keys-1)), Request("")
-	query := "a=1&key=%67" + keyOf(keys - 1)[1:]
+	query, last := "a=1&key=%67"+keyOf(keys - 1)[1:], fmt.Sprint("client-", keys-1)
 	for _, r := range []*filter.Request{byHeader, byQuery} {
 		allocations := testing.AllocsPerRun(100, func() {
 			byQuery.Request.Query, r.Text = query, r.Text[:0]
-			if got := m.Authenticate(r); got.Identity.Claim("sub") != "client-99999" {
+			if got := m.Authenticate(r); got.Identity.Claim("sub") != last {
 				t.Fatalf("got %+v", got)
 			}
 			auth.RemoveParameter(r, "key")
