@@ -35,7 +35,7 @@ func (e explainer) answer(x gateway.Explanation) api.Explanation {
 	result := api.Explanation{
 		Outcome: outcomeOf(&x), Status: x.Status, Detail: x.Detail,
 		Route: x.Route, Service: x.Service, User: x.User, Release: x.Release, Subset: x.Subset, Reason: x.Reason,
-		RefusedTag: x.RefusedTag, RefusedTagReason: x.RefusedTagReason,
+		RejectedTag: x.RejectedTag, RejectedTagReason: x.RejectedTagReason,
 	}
 	if x.UpstreamPath != "" {
 		result.Path, result.UpstreamPath, result.UpstreamHost = x.Path, x.UpstreamPath, x.UpstreamHost

@@ -70,7 +70,7 @@ func TestGuardedReleaseAcrossEdges(t *testing.T) {
 	}
 
 	explained, err := first.api.Explain(t.Context(), api.ExplainRequest{Path: "/web/", Tag: "r"})
-	if must(t, err); explained.RefusedTag != "r" || explained.RefusedTagReason != "not-allowed" {
+	if must(t, err); explained.RejectedTag != "r" || explained.RejectedTagReason != "not-allowed" {
 		t.Errorf("explained as %+v", explained)
 	}
 	eventually(t, "the log says who has asked for the tag", func() error {

@@ -87,8 +87,8 @@ func explainTable(request api.ExplainRequest, e *api.Explanation) string {
 	if e.Reason == "address-denied" && request.ClientIP == "" {
 		field("hint", "the route checks addresses, so name the client's with --client-ip")
 	}
-	if e.RefusedTag != "" {
-		field("refused", "the tag of release "+e.RefusedTag+": "+e.RefusedTagReason)
+	if e.RejectedTag != "" {
+		field("rejected", "the tag of release "+e.RejectedTag+": "+e.RejectedTagReason)
 	}
 	if e.Endpoint != nil {
 		field("endpoint", candidate(*e.Endpoint))

@@ -48,9 +48,9 @@ type Explanation struct {
 	Subset string `json:"subset,omitempty"`
 	Rung   string `json:"rung,omitempty"`
 	Zone   string `json:"zone,omitempty"`
-	// RefusedTag is the first release whose name was removed from the tag, and RefusedTagReason says why.
-	RefusedTag       string `json:"refused_tag,omitempty"`
-	RefusedTagReason string `json:"refused_tag_reason,omitempty"`
+	// RejectedTag is the first release whose name was removed from the tag, and RejectedTagReason says why.
+	RejectedTag       string `json:"rejected_tag,omitempty"`
+	RejectedTagReason string `json:"rejected_tag_reason,omitempty"`
 	// Reason is why the lane was chosen, or why none was: untagged, in-release, not-in-release, unknown-tag, ...
 	Reason   string     `json:"reason,omitempty"`
 	Endpoint *Candidate `json:"endpoint,omitempty"`

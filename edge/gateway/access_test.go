@@ -149,18 +149,18 @@ func TestWhoMayUseATag(t *testing.T) {
 		if sent == "" && baggage != "" || sent != "" && !strings.HasPrefix(baggage, "grayfed-release="+strings.ReplaceAll(sent, ",", "%2C")+",") {
 			t.Errorf("%s: baggage %q with tag %q", name, baggage, sent)
 		}
-		if decided := a.Header.Get("x-gray-decision"); strings.Contains(decided, "tag-refused") != (c.refusal != "") {
+		if decided := a.Header.Get("x-gray-decision"); strings.Contains(decided, "tag-rejected") != (c.refusal != "") {
 			t.Errorf("%s: decision %q", name, decided)
 		}
 		if c.refusal != "" {
 			refusals[c.refusal]++
 			Eventually(t, name+" in the log", func() bool {
-				return strings.Contains(r.Log.String(), fmt.Sprintf(`%q,"refused_tag":"v2-beta","refused_tag_reason":%q`, name, c.refusal))
+				return strings.Contains(r.Log.String(), fmt.Sprintf(`%q,"rejected_tag":"v2-beta","rejected_tag_reason":%q`, name, c.refusal))
 			})
 		}
 	}
 	e := r.Gateway.Explain(gateway.Query{Path: "/", Header: []exchange.Field{{Name: "x-release-tag", Value: expired.Header()}}})
-	if e.Reason != "tag-refused" || e.RefusedTag != "v2-beta" || e.RefusedTagReason != "signature-expired" {
+	if e.Reason != "tag-rejected" || e.RejectedTag != "v2-beta" || e.RejectedTagReason != "signature-expired" {
 		t.Errorf("explained as %+v", e)
 	}
 	r.lanes.Refusals(func(release, reason string, count uint64) {

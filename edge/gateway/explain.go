@@ -38,8 +38,8 @@ type Explanation struct {
 	NearMisses      []route.NearMiss // routes that almost match, nearest first
 	Tag             route.RequestTag
 	Release, Subset string
-	// RefusedTag is a release whose name was removed from the tag, and RefusedTagReason says why.
-	RefusedTag, RefusedTagReason string
+	// RejectedTag is a release whose name was removed from the tag, and RejectedTagReason says why.
+	RejectedTag, RejectedTagReason string
 	forward.Explanation
 }
 
@@ -69,7 +69,7 @@ func (g *Gateway) Explain(q Query) (e Explanation) {
 		r.reply = r.replyFor(reason)
 	}
 	e.Path, e.Release, e.Subset, e.Reason = r.Path, r.Release, r.forward.Subset(), r.routingReason()
-	e.RefusedTag, e.RefusedTagReason = r.lane.Refused()
+	e.RejectedTag, e.RejectedTagReason = r.lane.Refused()
 	e.User = r.Identity.Claim("sub")
 	if r.route != nil {
 		e.Route, e.Service, e.Tag = r.route.forward.ID, r.route.forward.Service, r.Tag

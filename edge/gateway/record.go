@@ -130,7 +130,7 @@ func (r *activeRequest) log(duration time.Duration) {
 	l.Release, l.Subset, l.Rung, l.Reason = r.Release, r.subset(), f.Rung().String(), r.routingReason()
 	l.Status, l.RequestBytes, l.ResponseBytes = r.status(), x.RequestBytes, x.ResponseBytes
 	l.Duration, l.UpstreamDuration, l.Retries, l.Through = duration, f.UpstreamDuration, f.Retries, f.Through()
-	l.RefusedTag, l.RefusedTagReason = r.lane.Refused()
+	l.RejectedTag, l.RejectedTagReason = r.lane.Refused()
 	if r.Identity != nil {
 		l.User = r.Identity.Claim("sub")
 	}

@@ -48,8 +48,8 @@ func (e *encoder) encode(out []byte, r *Record) []byte {
 		l = l.optional("query", r.Query)
 	}
 	l = l.optional("user", r.User)
-	l = l.optional("refused_tag", r.RefusedTag)
-	l = l.optional("refused_tag_reason", r.RefusedTagReason)
+	l = l.optional("rejected_tag", r.RejectedTag)
+	l = l.optional("rejected_tag_reason", r.RejectedTagReason)
 	l = l.optional("through_edge", r.Through)
 	l = l.optional("from_edge", r.From)
 	l = l.optional("grpc_status", r.GRPCStatus)

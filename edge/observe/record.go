@@ -38,8 +38,8 @@ type Request struct {
 // Decision is where the edge routed a request, and why.
 type Decision struct {
 	Route, Service, Release, Subset, Zone, Rung, Reason string
-	// RefusedTag is a release whose name was removed from the request's tag, and RefusedTagReason says why.
-	RefusedTag, RefusedTagReason string
+	// RejectedTag is a release whose name was removed from the request's tag, and RejectedTagReason says why.
+	RejectedTag, RejectedTagReason string
 }
 
 // LastAttempt is the last attempt to forward a request. It is zero if there was none.
@@ -54,7 +54,7 @@ func (r *Record) texts() [28]*string {
 	return [...]*string{
 		&r.ID, &r.ClientIP, &r.User, &r.From, &r.GRPCStatus, &r.Error, &r.Phase, &r.Fault,
 		&r.Method, &r.Scheme, &r.Host, &r.Path, &r.Query, &r.Proto, &r.UserAgent, &r.TraceID,
-		&r.Route, &r.Service, &r.Release, &r.Subset, &r.Zone, &r.Rung, &r.Reason, &r.RefusedTag, &r.RefusedTagReason,
+		&r.Route, &r.Service, &r.Release, &r.Subset, &r.Zone, &r.Rung, &r.Reason, &r.RejectedTag, &r.RejectedTagReason,
 		&r.Instance, &r.InstanceAddress, &r.Through,
 	}
 }

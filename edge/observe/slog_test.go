@@ -33,7 +33,7 @@ func bySlog(handler slog.Handler, r *Record) error {
 		slog.String("user_agent", r.UserAgent),
 	)
 	for _, o := range []struct{ key, value string }{
-		{"query", r.Query}, {"user", r.User}, {"refused_tag", r.RefusedTag}, {"refused_tag_reason", r.RefusedTagReason},
+		{"query", r.Query}, {"user", r.User}, {"rejected_tag", r.RejectedTag}, {"rejected_tag_reason", r.RejectedTagReason},
 		{"through_edge", r.Through}, {"from_edge", r.From}, {"grpc_status", r.GRPCStatus}, {"trace_id", r.TraceID}, {"error", r.Error}, {"phase", r.Phase}, {"fault", r.Fault},
 	} {
 		if o.value != "" {

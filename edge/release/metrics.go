@@ -22,7 +22,7 @@ func newMetrics(m *Manager) *metrics {
 		confirmed: desc("grayfed_release_confirmed", "1 if etcd has the state of a release that this edge routes by.", "release"),
 		tags: desc("grayfed_release_tags_dropped_total",
 			"Calls of a service without the release tag that it had received. Their lane was lost, or restored from baggage.", "service", "outcome"),
-		refused: desc("grayfed_release_tags_refused_total", "Tags and links that a release has refused.", "release", "reason"),
+		refused: desc("grayfed_release_tags_rejected_total", "Tags and links that a release has rejected.", "release", "reason"),
 	}
 }
 

@@ -75,15 +75,15 @@ const (
 	// ReasonReleaseChanged: the release is about to begin again with other instances, so the baseline
 	// answers.
 	ReasonReleaseChanged
-	// ReasonTagRefused: the release does not allow this client to use its tag, so the baseline answers.
-	ReasonTagRefused
+	// ReasonTagRejected: the release does not allow this client to use its tag, so the baseline answers.
+	ReasonTagRejected
 	reasonCount = iota
 )
 
 var reasonNames = [reasonCount]string{
 	"unknown", "untagged", "in-release", "not-in-release", "unknown-tag", "release-paused", "tag-not-trusted",
 	"no-canary-usable", "no-baseline-usable", "no-instance", "panic", "from-peer",
-	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready", "release-changed", "tag-refused",
+	"in-cohort", "not-in-cohort", "release-aborted", "release-not-ready", "release-changed", "tag-rejected",
 }
 
 // String returns the name used in logs, metrics and the API.
@@ -176,7 +176,7 @@ func (p *Plan) Decide(tag RequestTag) Decision {
 	case d.Lane != nil:
 		return d
 	case tag.Refused:
-		return Decision{Lane: p.baseline, Reason: ReasonTagRefused}
+		return Decision{Lane: p.baseline, Reason: ReasonTagRejected}
 	case first == Baseline:
 		return Decision{Lane: p.baseline, Reason: ReasonNotInCohort}
 	case tag.Assigned || p.known(first):
@@ -195,11 +195,11 @@ func (p *Plan) decideFor(c coveredRelease, tag RequestTag) Decision {
 	case c.release.Paused:
 		d.Reason = ReasonReleasePaused
 	case !tag.Accepted && tag.Refused:
-		d.Reason = ReasonTagRefused
+		d.Reason = ReasonTagRejected
 	case !tag.Accepted:
 		d.Reason = ReasonTagNotTrusted
 	case c.release.Access != nil && !tag.isAdmitted(c.release.Name):
-		d.Reason = ReasonTagRefused
+		d.Reason = ReasonTagRejected
 	case c.closure == federation.ReleaseNotReady && permissive:
 		d.Reason = ReasonReleaseNotReady
 	case c.closure == federation.ReleaseNotReady:

@@ -21,8 +21,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	with := promauto.With(reg)
 	return &metrics{
 		fetches: with.NewCounterVec(prometheus.CounterOpts{
-			Name: "grayfed_jwks_fetches_total", Help: "Fetches of JWT key sets, by URL and result: ok or failed.",
-		}, []string{"source", "result"}),
+			Name: "grayfed_jwks_fetches_total", Help: "Fetches of JWT key sets, by URL and outcome: ok or failed.",
+		}, []string{"source", "outcome"}),
 		lastFetch: with.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "grayfed_jwks_last_success_timestamp_seconds", Help: "When a JWT key set was last fetched with a usable key.",
 		}, []string{"source"}),

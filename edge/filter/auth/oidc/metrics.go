@@ -12,6 +12,6 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	return &metrics{calls: promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "grayfed_oidc_calls_total",
-		Help: "Calls to OpenID providers, by purpose (discovery, login, refresh, revocation) and result (ok, refused, failed).",
-	}, []string{"authenticator", "purpose", "result"})}
+		Help: "Calls to OpenID providers, by purpose (discovery, login, refresh, revocation) and outcome (ok, rejected, failed).",
+	}, []string{"authenticator", "purpose", "outcome"})}
 }

@@ -121,14 +121,14 @@ func (p *provider) endpoints(ctx context.Context) (*endpoints, error) {
 
 // record counts a call. It warns unless the call has succeeded, or has failed because of one user.
 func (p *provider) record(purpose string, err error) {
-	result := "ok"
+	outcome := "ok"
 	if errors.Is(err, errRefused) && (purpose == "login" || purpose == "refresh") {
-		result = "refused"
+		outcome = "rejected"
 	} else if err != nil {
-		result = "failed"
+		outcome = "failed"
 		p.log.Warn("a call to the OpenID provider has failed", "purpose", purpose, "issuer", p.issuer, "error", err)
 	}
-	p.metrics.calls.WithLabelValues(p.authenticator, purpose, result).Inc()
+	p.metrics.calls.WithLabelValues(p.authenticator, purpose, outcome).Inc()
 }
 
 // call sends a request once, and decodes the answer into result unless that is nil. The error is
