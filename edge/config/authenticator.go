@@ -139,6 +139,17 @@ func (b *setBuilder) findAuthenticator(doc *draft, k *key) {
 	}
 }
 
+// rejectClaimHeader rejects a key that reads the header of a claim. The edge removes that header first,
+// and sets it only after the limits have decided.
+func (r *Route) rejectClaimHeader(k *key, header string) {
+	for _, doc := range r.authenticators {
+		if claim := doc.authenticator.ClaimIn(header); claim != "" {
+			k.reject("header "+federation.Quote(header)+", which only the upstream gets", "the claim "+federation.Quote(claim)+" instead")
+			return
+		}
+	}
+}
+
 // authenticatorsOf returns a route's authenticators, with the values of secrets if the set is from WithSecrets.
 func (d *Documents) authenticatorsOf(r *Route) (all []*auth.Authenticator) {
 	for _, doc := range r.authenticators {

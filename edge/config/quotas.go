@@ -114,6 +114,11 @@ func (r *Route) readLimitKey(o *object) (parts []string) {
 	if quota.ParseKeyRule(parts, new(federation.FieldErrors)).NeedsIdentity() && r.authIndex() < 0 {
 		k.reject("a claim or API key on a route without auth", "client_ip, path or a header, or auth on the route")
 	}
+	for _, part := range parts {
+		if header, ok := strings.CutPrefix(part, "header "); ok {
+			r.rejectClaimHeader(k, header)
+		}
+	}
 	return parts
 }
 

@@ -59,6 +59,17 @@ func (a *Authenticator) claimHeaders() (headers []claimHeader, _ error) {
 	return headers, wrong.Err()
 }
 
+// ClaimIn returns the claim that the upstream gets in a header, or "".
+func (a *Authenticator) ClaimIn(header string) string {
+	headers, _ := a.claimHeaders() // Validate reports the error
+	for _, h := range headers {
+		if exchange.Lookalike(h.header, header) {
+			return h.claim
+		}
+	}
+	return ""
+}
+
 // Validate checks all but the method. The error is a [federation.FieldErrors].
 func (a *Authenticator) Validate() error {
 	_, err := a.claimHeaders()

@@ -18,3 +18,5 @@
 - { id: type, path: /9, upstream: users, auth: { any: [sso], expression: "request.path" } }
 - { id: syntax, path: /10, upstream: users, auth: { any: [sso], expression: "claims.a ==" } }
 - { id: regex, path: /11, upstream: users, auth: { any: [sso], expression: "request.path.matches('(')" } }
+- { id: limited, path: /12, upstream: users, auth: sso, rate_limit: { rps: 1, key: header X-User-ID }, concurrency_limit: { max: 1, key: [path, header x-mail] } }
+- { id: limited-well, path: /13, upstream: users, auth: sso, rate_limit: { rps: 1, key: [claim sub, header X-Device] } }
