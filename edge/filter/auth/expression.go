@@ -2,6 +2,7 @@ package auth
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/grayfed/grayfed/edge/exchange"
 	"github.com/grayfed/grayfed/edge/filter"
+	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
 )
 
@@ -127,6 +129,9 @@ func compileExpression(text string) (cel.Program, error) {
 	if found := findGrowth(ast.NativeRep()); found != "" {
 		return nil, wrong(found + ", which can build values without a limit")
 	}
+	if err := checkPatterns(ast.NativeRep()); err != nil {
+		return nil, federation.FieldErrors{{Field: "expression", Found: "another pattern in matches()", Allowed: err.Error()}}
+	}
 	program, err := env.Program(ast, cel.EvalOptions(cel.OptOptimize), cel.CostTracking(sumCost{}), cel.CostLimit(maxCost))
 	if err != nil {
 		return nil, wrong(err.Error())
@@ -162,6 +167,22 @@ func wrapsVariable(e celast.NavigableExpr, inLiteral bool) bool {
 	}
 	inLiteral = inLiteral || e.Kind() == celast.ListKind || e.Kind() == celast.MapKind || e.Kind() == celast.StructKind
 	return slices.ContainsFunc(e.Children(), func(child celast.NavigableExpr) bool { return wrapsVariable(child, inLiteral) })
+}
+
+// checkPatterns applies the limit for the regular expressions of routes. The time of one match is the
+// product of the pattern's size and the text's. The error says what is allowed.
+func checkPatterns(tree *celast.AST) error {
+	for _, call := range celast.MatchDescendants(celast.NavigateAST(tree), celast.FunctionMatcher("matches")) {
+		args := call.AsCall().Args()
+		pattern, isLiteral := args[len(args)-1].AsLiteral().(types.String)
+		if !isLiteral {
+			return errors.New("a pattern that is one literal string")
+		}
+		if _, err := route.CompileWhole(string(pattern)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // sumCost charges "+" by the size of its result. CEL does so only for strings whose type it knows

@@ -21,10 +21,25 @@ func TestExpressionsCannotMultiplyValues(t *testing.T) {
 		`scopes.filter(s, s != '').all(s, claims.groups.exists(g, g == s))`:   "",
 		`request.path.startsWith('/users/' + claims.sub) && claims.map == ''`: "",
 	} {
-		err := auth.Options{Any: []string{"a"}, Expression: expression}.Validate()
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want %q", expression, err, want)
-		}
+		expectProblem(t, expression, want)
+	}
+}
+
+func TestPatternsOfExpressionsAreBounded(t *testing.T) {
+	for expression, want := range map[string]string{
+		`request.path.matches('(a?){1000}b')`:      "fewer repetitions",
+		`matches(request.path, request.headers.a)`: "one literal string",
+		`request.path.matches('^/[a-z]{1,64}$')`:   "",
+	} {
+		expectProblem(t, expression, want)
+	}
+}
+
+func expectProblem(t *testing.T, expression, want string) {
+	t.Helper()
+	err := auth.Options{Any: []string{"a"}, Expression: expression}.Validate()
+	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: got %v, want %q", expression, err, want)
 	}
 }
 
