@@ -83,7 +83,8 @@ func (b *bucket) takeGlobal(key *Key, cost int64) Decision {
 		l.prefetch(b)
 		return l.allowed(b)
 	}
-	flood := l.refusals >= floodRefusals && b.now-l.refusedAt < floodPause
+	// If the bucket has more than one batch, a fetch in the background would leave tokens unused.
+	flood := l.refusals >= floodRefusals && b.now-l.refusedAt < floodPause && b.available() <= max(l.batch(b), cost)
 	switch {
 	case l.calling && b.now-l.calledAt > b.store.opts.Timeout:
 		b.store.fail(&l.name, errTimeout)
@@ -190,7 +191,8 @@ func (l *lease) charge(cost int64) {
 
 // isIdle reports whether the lease should end.
 func (l *lease) isIdle(now time.Duration) bool {
-	few := min(4*l.wanted, l.limit.maxBatch(), l.limit.burst/(8*l.limit.store.edges.Load()))
+	share := l.limit.burst / l.limit.store.edges.Load()
+	few := min(4*l.wanted, l.limit.maxBatch(), max(share/8, min(share/3, 1)))
 	idle := now - l.usedAt
 	return len(l.waiters) == 0 && (idle >= idleFew || idle >= idleMany && l.tokens > few || len(l.shard.leases) > leasesPerShard && l.tokens == 0)
 }
@@ -205,7 +207,7 @@ func (l *lease) request() Call {
 	idle := l.isIdle(b.now)
 	if idle || l.tokens < 0 {
 		c.Charge, l.tokens = -l.tokens, 0
-		b.charge(max(c.Charge, 0), 1) // the copy refuses while the call is in flight
+		b.charge(c.Charge, 1) // the copy must be right while the call is in flight
 	}
 	if idle {
 		return c
