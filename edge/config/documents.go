@@ -66,6 +66,7 @@ type Documents struct {
 	linkWarnings Problems          // those of Warnings that seal does not find again
 	secretUsers  []*decoded
 	resolved     map[secretUser]*resolved
+	secrets      map[secretName]secretValue
 }
 
 // File is a file's content, and the name under which its problems are reported.

@@ -46,14 +46,14 @@ func filterKey[T filter.Config](name, meaning string, planned ...string) func(*s
 		doc.spec.optional(name, meaning, func(o *object) {
 			settings := readTagged[T](doc, o)
 			o.planned(planned...)
-			o.validate(doc.route.checkFilter(settings))
+			o.validate(doc.route.checkFilter(settings, filter.NewHost(filter.HostOptions{})))
 			doc.route.Filters = append(doc.route.Filters, Filter{name, settings})
 		})
 	}
 }
 
 // checkFilter compiles a filter to find its problems.
-func (r *Route) checkFilter(settings filter.Config) error {
-	_, err := settings.Compile(filter.Route{ID: r.ID, Service: r.Service, Workspace: r.Workspace, Host: filter.NewHost(filter.HostOptions{})}, nil)
+func (r *Route) checkFilter(settings filter.Config, host *filter.Host) error {
+	_, err := settings.Compile(filter.Route{ID: r.ID, Service: r.Service, Workspace: r.Workspace, Host: host}, nil)
 	return err
 }

@@ -54,6 +54,14 @@ type secretUser struct {
 	digest    federation.Fingerprint
 }
 
+type secretName struct{ workspace, name string }
+
+// secretValue is the result of a [SecretReader].
+type secretValue struct {
+	text string
+	err  error
+}
+
 // resolved is what a document gets from its secrets.
 type resolved struct {
 	values        map[string]string // by name
@@ -69,6 +77,20 @@ type resolved struct {
 func (d *Documents) WithSecrets(read SecretReader, previous *Documents) (*Documents, error) {
 	next := *d
 	next.resolved, next.StaleSecrets = make(map[secretUser]*resolved, len(d.secretUsers)), nil
+	next.secrets = make(map[secretName]secretValue)
+	// Many routes may name one large list of addresses. It is read, kept and parsed once.
+	host := filter.NewHost(filter.HostOptions{})
+	readOnce := func(workspace, name string) (string, error) {
+		id := secretName{workspace, name}
+		value, ok := next.secrets[id]
+		if !ok {
+			if value.text, value.err = read(workspace, name); previous != nil && previous.secrets[id].text == value.text {
+				value.text = previous.secrets[id].text // frees the new copy
+			}
+			next.secrets[id] = value
+		}
+		return value.text, value.err
+	}
 	var problems Problems
 	for _, doc := range d.secretUsers {
 		user := secretUser{doc.workspace, doc.digest}
@@ -76,7 +98,7 @@ func (d *Documents) WithSecrets(read SecretReader, previous *Documents) (*Docume
 		if previous != nil {
 			before = previous.resolved[user]
 		}
-		now, problem := doc.resolve(read, before)
+		now, problem := doc.resolve(readOnce, before, host)
 		switch {
 		case problem != nil && before == nil:
 			problems.add(*problem)
@@ -93,7 +115,7 @@ func (d *Documents) WithSecrets(read SecretReader, previous *Documents) (*Docume
 }
 
 // resolve reads the document's secrets. It returns before if they have not changed.
-func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Problem) {
+func (doc *decoded) resolve(read SecretReader, before *resolved, host *filter.Host) (*resolved, *Problem) {
 	r := &resolved{values: make(map[string]string)}
 	for _, use := range doc.secrets {
 		var err error
@@ -120,7 +142,7 @@ func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Pr
 	} else if doc.authenticator != nil {
 		r.authenticator, err = doc.authenticator.withSecrets(r.values)
 	} else {
-		r.filters, err = doc.route.filtersWithSecrets(r.values)
+		r.filters, err = doc.route.filtersWithSecrets(r.values, host)
 	}
 	if wrong, ok := errors.AsType[federation.FieldErrors](err); ok {
 		at := doc.secrets[max(0, slices.IndexFunc(doc.secrets, func(use secretUse) bool { return strings.HasSuffix(use.at.field, "."+wrong[0].Field) }))].at
@@ -132,7 +154,7 @@ func (doc *decoded) resolve(read SecretReader, before *resolved) (*resolved, *Pr
 }
 
 // filtersWithSecrets returns the settings of the route's filters with the values of their secrets.
-func (r *Route) filtersWithSecrets(values map[string]string) ([]filter.Config, error) {
+func (r *Route) filtersWithSecrets(values map[string]string, host *filter.Host) ([]filter.Config, error) {
 	configs := slices.Clone(r.filterConfigs)
 	for i, config := range configs {
 		switch config := config.(type) {
@@ -144,7 +166,7 @@ func (r *Route) filtersWithSecrets(values map[string]string) ([]filter.Config, e
 			}
 		default:
 			configs[i] = loadSecrets(config, values)
-			if err := r.checkFilter(configs[i]); err != nil {
+			if err := r.checkFilter(configs[i], host); err != nil {
 				return nil, err
 			}
 		}

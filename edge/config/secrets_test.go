@@ -1,6 +1,8 @@
 package config_test
 
 import (
+	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -41,6 +43,32 @@ func TestSecretsInHeaders(t *testing.T) {
 	for _, bad := range []string{strings.Replace(text, "request_", "response_", 1), strings.Replace(text, ":key", ":../key", 1)} {
 		if _, err := config.ParseDocuments(files(bad)); err == nil {
 			t.Errorf("accepted: %s", bad)
+		}
+	}
+}
+
+func TestRoutesShareOneCopyOfAList(t *testing.T) {
+	var routes, list strings.Builder
+	for n := range 50 {
+		fmt.Fprintf(&routes, "- { id: r%d, path: /%[1]d, upstream: 'http://x', addresses: { deny_file: abusers } }\n", n)
+	}
+	for n := range 2000 {
+		fmt.Fprintf(&list, "10.%d.%d.1\n", n>>8, byte(n))
+	}
+	one, _, _ := strings.Cut(routes.String(), "\n")
+	for _, lastLine := range []string{"", "garbage"} {
+		allocated := func(routes string) uint64 {
+			set := merge(t, nil, routes)
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			_, err := set.WithSecrets(func(_, _ string) (string, error) { return strings.Clone(list.String() + lastLine), nil }, nil)
+			if runtime.ReadMemStats(&after); (err == nil) != (lastLine == "") {
+				t.Fatalf("last line %q: %v", lastLine, err)
+			}
+			return after.TotalAlloc - before.TotalAlloc
+		}
+		if first, all := allocated(one), allocated(routes.String()); all > 3*first {
+			t.Errorf("last line %q: %d bytes for one route, %d for 50", lastLine, first, all)
 		}
 	}
 }

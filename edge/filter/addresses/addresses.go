@@ -26,7 +26,13 @@ type Options struct {
 
 type lists struct {
 	allow, deny []*set
-	files       []any // the sets that routes share
+	files       []any // of *parsedFile, which routes share
+}
+
+// parsedFile includes the error, so that a bad file is not parsed again for each route.
+type parsedFile struct {
+	set *set
+	err error
 }
 
 // Compile implements [filter.Config].
@@ -43,12 +49,15 @@ func (o Options) Compile(route filter.Route, _ []filter.Filter) (filter.Filter, 
 			}
 			return sets
 		}
-		s, err := filter.Share(route.Host, file.Value, func() (*set, error) { return parseSet(file.Value) })
-		if err != nil {
-			wrong.Add(field, err.Error()+" in "+federation.Quote(file.Name), "a network like 10.0.0.0/8, an address or a # comment on each line")
+		parsed, _ := filter.Share(route.Host, file.Value, func() (*parsedFile, error) {
+			s, err := parseSet(file.Value)
+			return &parsedFile{s, err}, nil
+		})
+		if parsed.err != nil {
+			wrong.Add(field, parsed.err.Error()+" in "+federation.Quote(file.Name), "a network like 10.0.0.0/8, an address or a # comment on each line")
 		}
-		l.files = append(l.files, s)
-		return append(sets, s)
+		l.files = append(l.files, parsed)
+		return append(sets, parsed.set)
 	}
 	l.allow, l.deny = read("allow_file", o.Allow, o.AllowFile), read("deny_file", o.Deny, o.DenyFile)
 	if l.allow == nil && l.deny == nil {
