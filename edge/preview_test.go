@@ -257,7 +257,13 @@ func (f *previewRig) testEnds(t *testing.T) {
 			})
 		}
 	}
-	expiring := f.open(t, f.as(t, adaToken), api.PreviewRequest{Service: "users", Owner: "ada@laptop", For: time.Second}, refusing(t))
+	// On a busy machine, this preview can expire before it is open, or before both edges list it.
+	var tunnel *client.Tunnel
+	eventually(t, "a short preview opens", func() (err error) {
+		tunnel, err = client.Open(t.Context(), f.as(t, adaToken), api.PreviewRequest{Service: "users", Owner: "ada@laptop", For: 2 * time.Second})
+		return err
+	})
+	expiring := f.run(t, tunnel, refusing(t))
 	closed := f.open(t, f.as(t, adaToken), ofUsers, refusing(t))
 	closed.stop()
 	ends(closed, "closed", "<nil>")

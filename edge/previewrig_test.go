@@ -95,6 +95,7 @@ func newPreviewRig(t *testing.T) *previewRig {
 	key := keyFile(t, 7)
 	enable := func(p *config.Bootstrap) {
 		p.Gossip.KeyFile, p.Preview.Enabled, p.Preview.MaxTotal, p.Preview.MaxPerToken = key, true, 3, 2
+		p.Gossip.SuspicionMultiplier = 10 // an edge on a busy machine is not dead
 	}
 	f.other = f.start("other", "az2", previewDocuments, enable)
 	p := f.settings("owner", "az1", previewDocuments)
@@ -138,6 +139,13 @@ func (f *previewRig) open(t *testing.T, edge *api.Client, request api.PreviewReq
 	t.Helper()
 	tunnel, err := client.Open(t.Context(), edge, request)
 	must(t, err)
+	l := f.run(t, tunnel, address)
+	f.awaitListed(t, l, true)
+	return l
+}
+
+// run serves a tunnel until the end of the test.
+func (f *previewRig) run(t *testing.T, tunnel *client.Tunnel, address string) *laptop {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &laptop{PreviewLink: tunnel.PreviewLink, stop: stop, ended: make(chan struct{})}
 	go func() {
@@ -149,7 +157,6 @@ func (f *previewRig) open(t *testing.T, edge *api.Client, request api.PreviewReq
 		<-l.ended
 		f.awaitListed(t, l, false)
 	})
-	f.awaitListed(t, l, true)
 	return l
 }
 

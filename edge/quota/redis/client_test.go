@@ -217,7 +217,7 @@ func TestRedisFails(t *testing.T) {
 			}
 			k := useRedis(30)
 			fault(server, link, true)
-			waits := e.metric("redis_waits_total")
+			waits, failures := e.metric("redis_waits_total"), e.metric("redis_failures_total")
 			expect(t, "a third of the rest", drain(e.slow(90), k), 20)
 			expect(t, "a third for a new key", drain(e.slow(90), key("new")), 30)
 			if waits = e.metric("redis_waits_total") - waits; waits > 1 {
@@ -225,6 +225,8 @@ func TestRedisFails(t *testing.T) {
 			}
 			expect(t, "redis_up", e.metric("redis_up"), 0)
 			e.logged(`level=WARN msg="redis failed`)
+			// By then the call that failed has ended too. A late answer to it would refill the bucket.
+			gatewaytest.Eventually(t, "a probe has failed", func() bool { return e.metric("redis_failures_total") >= failures+2 })
 			fault(server, link, false)
 			useRedis(1)
 			e.logged("redis answers again")

@@ -149,9 +149,11 @@ func TestSilentServiceHoldsBoundedCalls(t *testing.T) {
 	if got := <-done; got.Outcome != auth.Answered {
 		t.Errorf("after the client has left: %+v", got)
 	}
-	if got := impatient.Authenticate(Request("")); got.Outcome != auth.Unavailable || !strings.Contains(got.Reason, "deadline") {
-		t.Errorf("after the timeout: %+v", got)
-	}
+	// On a busy machine, the time can be up before the call has taken the free slot.
+	gatewaytest.Eventually(t, "a call gets the slot and times out", func() bool {
+		got := impatient.Authenticate(Request(""))
+		return got.Outcome == auth.Unavailable && strings.Contains(got.Reason, "deadline")
+	})
 }
 
 func TestServiceAndUpstreamGetTheBody(t *testing.T) {
