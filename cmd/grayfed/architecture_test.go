@@ -53,7 +53,7 @@ var mayImport = map[string][]string{
 	"edge/filter":              {"federation", "federation/guard", "edge/codec", "edge/exchange", "edge/identity", "edge/route"},
 	// For every filter without a line of its own. Filters never import each other.
 	"edge/filter/*":      {"federation", "edge/exchange", "edge/codec", "edge/identity", "edge/route", "edge/filter"},
-	"edge/filter/auth":   {"federation", "edge/exchange", "edge/identity", "edge/filter", "github.com/google/cel-go"},
+	"edge/filter/auth":   {"federation", "edge/exchange", "edge/identity", "edge/route", "edge/filter", "github.com/google/cel-go"},
 	"edge/filter/auth/*": {"federation", "federation/wait", "edge/exchange", "edge/codec", "edge/identity", "edge/filter", "edge/filter/auth"},
 	"edge/route":         {"federation"},
 	"edge/balance":       {"federation"},
