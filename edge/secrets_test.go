@@ -147,6 +147,47 @@ func TestInvalidSecretFileIsLogged(t *testing.T) {
 	f.expect("a", "one")
 }
 
+func TestRestartWithABrokenFileStopsOnlyItsRoutes(t *testing.T) {
+	for _, inEtcd := range []bool{true, false} {
+		t.Run(fmt.Sprint("in etcd: ", inEtcd), func(t *testing.T) {
+			const keys = `{"name":"a","hash":"sha256:ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb"}` // of "a"
+			var documents string
+			f := startFleet(t, 1, func(f *fleet, p *config.Bootstrap) {
+				documents = f.route("free", "free") + fmt.Sprintf(`
+- {id: listed, path: /listed, upstream: %q, addresses: {deny_file: denied}}
+- {id: keyed, path: /keyed, upstream: %[1]q, auth: {any: [keys], optional: true}}
+- {apiVersion: grayfed/v1, kind: Authenticator, metadata: {name: keys}, spec: {api_keys: {file: keys}}}
+`, f.upstream)
+				p.Secrets.Folder = t.TempDir()
+				writeFile(t, filepath.Join(p.Secrets.Folder, "denied"), "192.0.2.1")
+				writeFile(t, filepath.Join(p.Secrets.Folder, "keys"), keys)
+				if p.DocumentsInEtcd = inEtcd; !inEtcd {
+					p.Documents = filepath.Join(t.TempDir(), "routes.yaml")
+					writeFile(t, p.Documents, documents)
+				}
+			})
+			if inEtcd {
+				f.edges[0].apply("default", documents)
+			}
+			f.edges[0].stop()
+			f.edges[0].writeSecretFile("denied", "192.0.2.300")
+			f.edges[0].writeSecretFile("keys", "garbage")
+			at := f.restart(0)
+			f.expect("free", "free")
+			at.says(`"level":"WARN"`, "denied")
+			for _, path := range []string{"/listed", "/keyed"} {
+				if status, body, _ := at.get(path, ""); status != 503 || !strings.Contains(body, "secret-unusable") {
+					t.Errorf("%s: %d %s", path, status, body)
+				}
+			}
+			at.writeSecretFile("denied", "192.0.2.3")
+			f.await("listed", "")
+			at.writeSecretFile("keys", keys)
+			f.await("keyed", "")
+		})
+	}
+}
+
 func TestSecretFilesOfDocumentsFromFiles(t *testing.T) {
 	f := startFleet(t, 1, fromFolder("${secret:token}"))
 	at := f.edges[0]

@@ -154,7 +154,7 @@ func (r *Route) rejectClaimHeader(k *key, header string) {
 func (d *Documents) authenticatorsOf(r *Route) (all []*auth.Authenticator) {
 	for _, doc := range r.authenticators {
 		a := doc.authenticator.Authenticator
-		if secrets := d.resolvedOf(doc.Ref); secrets != nil {
+		if secrets := d.resolvedOf(doc.Ref); secrets != nil && !secrets.unusable {
 			a = secrets.authenticator
 		}
 		all = append(all, a)

@@ -68,6 +68,7 @@ type resolved struct {
 	filters       []filter.Config   // of a route
 	authenticator *auth.Authenticator
 	keyPair       *tls.Certificate // of a certificate
+	unusable      bool             // see WithUsableSecrets
 }
 
 // WithSecrets returns the set with the values of the secrets that it names. If a secret cannot
@@ -75,6 +76,17 @@ type resolved struct {
 // StaleSecrets. For any other document that is a problem. No problem shows a value.
 // previous may be nil. The error is a [Problems].
 func (d *Documents) WithSecrets(read SecretReader, previous *Documents) (*Documents, error) {
+	return d.withSecrets(read, previous, false)
+}
+
+// WithUsableSecrets is WithSecrets for the last good set of an edge that starts, which has no previous
+// values. A route that lacks a secret, or whose authenticator does, answers 503 and is listed in
+// StaleSecrets. So one broken file does not take all other routes down.
+func (d *Documents) WithUsableSecrets(read SecretReader) (*Documents, error) {
+	return d.withSecrets(read, nil, true)
+}
+
+func (d *Documents) withSecrets(read SecretReader, previous *Documents, starting bool) (*Documents, error) {
 	next := *d
 	next.resolved, next.StaleSecrets = make(map[secretUser]*resolved, len(d.secretUsers)), nil
 	next.secrets = make(map[secretName]secretValue)
@@ -99,6 +111,12 @@ func (d *Documents) WithSecrets(read SecretReader, previous *Documents) (*Docume
 			before = previous.resolved[user]
 		}
 		now, problem := doc.resolve(readOnce, before, host)
+		if problem != nil && starting && (doc.route != nil || doc.authenticator != nil) {
+			before = &resolved{unusable: true}
+		}
+		if problem != nil && before != nil && before.unusable {
+			problem.Allowed += "; until then, the routes that need it answer 503"
+		}
 		switch {
 		case problem != nil && before == nil:
 			problems.add(*problem)
@@ -234,7 +252,11 @@ func (d *Documents) Filters(r *Route) []filter.Config {
 	if configs == nil {
 		return nil
 	}
-	if secrets := d.resolvedOf(Ref{KindRoute, r.ID}); secrets != nil {
+	if slices.ContainsFunc(r.authenticators, func(a *decoded) bool { return d.resolvedOf(a.Ref).isUnusable() }) || d.resolvedOf(Ref{KindRoute, r.ID}).isUnusable() {
+		// The filter auth stays, because it names the headers that other routes must remove.
+		configs = slices.DeleteFunc(slices.Clone(configs), func(c filter.Config) bool { _, isAuth := c.(auth.Options); return !isAuth })
+		configs = slices.Insert(configs, 0, filter.Config(lacksSecret{}))
+	} else if secrets := d.resolvedOf(Ref{KindRoute, r.ID}); secrets != nil {
 		configs = secrets.filters
 	}
 	for i, config := range configs {
@@ -245,3 +267,16 @@ func (d *Documents) Filters(r *Route) []filter.Config {
 	}
 	return configs
 }
+
+func (r *resolved) isUnusable() bool { return r != nil && r.unusable }
+
+// lacksSecret is the filter of a route that cannot work without a secret.
+type lacksSecret struct{}
+
+var replyLacksSecret = &filter.LocalReply{Status: 503, Reason: "secret-unusable", Detail: "a file or secret that the route needs cannot be used on this edge"}
+
+// Compile implements [filter.Config].
+func (f lacksSecret) Compile(filter.Route, []filter.Filter) (filter.Filter, error) { return f, nil }
+
+// Request implements [filter.Filter].
+func (lacksSecret) Request(*filter.Request) *filter.LocalReply { return replyLacksSecret }

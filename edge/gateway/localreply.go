@@ -89,6 +89,8 @@ func (r *activeRequest) writeReply(reply *filter.LocalReply) {
 		status := grpcwire.FromHTTP(reply.Status)
 		if r.forward.ClientDeadlinePassed() { // then endpoints and uploads fail in many ways
 			status = grpcwire.DeadlineExceeded
+		} else if reply.Status == http.StatusTooManyRequests { // clients retry UNAVAILABLE at once
+			status = grpcwire.ResourceExhausted
 		}
 		grpcwire.Respond(response, status, detail+" ("+reason+")")
 	case reply.Body != nil:

@@ -137,6 +137,9 @@ func TestRateLimit(t *testing.T) {
 	if seconds, err := strconv.Atoi(a.Header.Get("Retry-After")); err != nil || seconds < 1 || seconds > 60 {
 		t.Errorf("Retry-After %q", a.Header.Get("Retry-After"))
 	}
+	if got := r.Ask("POST", "/users/1", "Content-Type: application/grpc").Header.Get("Grpc-Status"); got != "8" {
+		t.Errorf("grpc-status %q, want RESOURCE_EXHAUSTED", got)
+	}
 	// The twins: another route has no limit, and an unchanged limit goes on
 	// over a new configuration, while a changed one begins again.
 	if a := r.Ask("GET", "/free"); a.StatusCode != http.StatusOK || a.Header.Get("X-RateLimit-Remaining") != "" {

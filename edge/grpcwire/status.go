@@ -12,14 +12,15 @@ const contentType = "application/grpc"
 
 // Values of grpc-status.
 const (
-	Cancelled        = "1"
-	Unknown          = "2"
-	DeadlineExceeded = "4"
-	PermissionDenied = "7"
-	Unimplemented    = "12"
-	Internal         = "13"
-	Unavailable      = "14"
-	Unauthenticated  = "16"
+	Cancelled         = "1"
+	Unknown           = "2"
+	DeadlineExceeded  = "4"
+	PermissionDenied  = "7"
+	ResourceExhausted = "8"
+	Unimplemented     = "12"
+	Internal          = "13"
+	Unavailable       = "14"
+	Unauthenticated   = "16"
 )
 
 // IsGRPC reports whether a Content-Type is gRPC with any message format. gRPC-Web is plain

@@ -111,7 +111,7 @@ func (r *Reloader) activateLastGood() (*config.LastGood, error) {
 	if err != nil {
 		return nil, err
 	}
-	docs, err := last.Documents.WithSecrets(r.opts.Bootstrap.Secrets.ReadFile, nil)
+	docs, err := last.Documents.WithUsableSecrets(r.opts.Bootstrap.Secrets.ReadFile)
 	if err != nil {
 		return nil, err
 	}

@@ -268,7 +268,12 @@ func (m *Manager) activate(s *state) error {
 	if err != nil {
 		return err
 	}
-	if merged, err = merged.WithSecrets(m.secretReader(s), s.documents); err != nil {
+	if s.documents == nil { // the edge is starting
+		merged, err = merged.WithUsableSecrets(m.secretReader(s))
+	} else {
+		merged, err = merged.WithSecrets(m.secretReader(s), s.documents)
+	}
+	if err != nil {
 		return err
 	}
 	s.documents = merged

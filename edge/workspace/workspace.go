@@ -152,7 +152,13 @@ func (m *Manager) startState() (*state, error) {
 	for name, local := range last.Workspaces {
 		s.workspaces[name] = &status{Local: local}
 	}
-	return s, m.activate(s)
+	if err := m.activate(s); err != nil {
+		return nil, err
+	}
+	for _, problem := range s.documents.StaleSecrets {
+		m.log.Warn("secret rejected, starting without it", "problem", problem.String())
+	}
+	return s, nil
 }
 
 // Ready returns a channel that is closed when the edge has documents to serve: those in etcd or,
