@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grayfed/grayfed/edge/filter/addresses"
 	"github.com/grayfed/grayfed/edge/filter/auth"
 	"github.com/grayfed/grayfed/edge/route"
 	"github.com/grayfed/grayfed/federation"
@@ -12,10 +13,15 @@ import (
 
 // Access returns who may use the route.
 func (r *Route) Access() route.Access {
-	access := route.Access{Workspace: r.Workspace, Protected: r.authenticators != nil, Public: r.Public}
+	access := route.Access{Workspace: r.Workspace, ServiceWorkspace: r.serviceWorkspace, Protected: r.authenticators != nil, Public: r.Public}
 	for _, f := range r.Filters {
-		if o, ok := f.Config.(auth.Options); ok {
+		switch o := f.Config.(type) {
+		case auth.Options:
 			access.Optional = o.Optional
+		case addresses.Options:
+			if r.authenticators == nil && (o.Allow != nil || o.AllowFile.Name != "") {
+				access.Protected, access.Optional = true, true
+			}
 		}
 	}
 	return access

@@ -35,9 +35,10 @@ type Route struct {
 	Workspace, File string
 	Line            int
 
-	compiled *route.Compiled
-	matchers federation.Fingerprint // of canonicalMatchers
-	upstream place
+	compiled         *route.Compiled
+	matchers         federation.Fingerprint // of canonicalMatchers
+	upstream         place
+	serviceWorkspace string
 	// authenticators are the documents that the key auth names, in its order.
 	authenticators []*decoded
 	sharedLimits   []sharedLimit
@@ -60,6 +61,7 @@ func (b *setBuilder) readRoute(doc *draft) {
 	o.integer("priority", &r.Priority, -route.MaxPriority, route.MaxPriority).
 		doc("If several routes match a request, the highest priority wins, and then the most specific route.")
 	service := b.readUpstream(doc)
+	r.serviceWorkspace = service.workspace
 	var tags string
 	o.choice("tags", &tags, "any", "trusted").or("any").doc("Whether x-release-tag is accepted from any client or only from trusted_proxies.")
 	if tags == "trusted" {

@@ -58,8 +58,8 @@ type PreflightFilter interface {
 // IdentityFilter is a filter that tells the upstream who the client is.
 type IdentityFilter interface {
 	// IdentityHeaders returns the headers that it may set, and those in which it reads credentials. The gateway
-	// removes the first kind from clients' requests before any filter runs, on all routes of the workspace to the
-	// same service. It spares a route's own headers of the second kind.
+	// removes the first kind from clients' requests before any filter runs, on the workspace's routes to the same
+	// service, and on all routes to it if the workspace owns it. It spares a route's own headers of the second kind.
 	IdentityHeaders() (sets, reads []string)
 }
 

@@ -171,7 +171,8 @@ func (g *Gateway) compile(c *Config, old *routing) (next *routing, kept int, err
 }
 
 // addIdentityHeaders finds the headers that each route removes. A service cannot tell by which route
-// a request came, so a public route must not let through what a protected one sets.
+// a request came, so a public route must not let through what a protected one sets. A workspace decides
+// that for its own routes, and for all routes to its services.
 func (r *routing) addIdentityHeaders(routes []Route) {
 	type destination struct{ workspace, service string }
 	headers := make(map[destination][]string)
@@ -187,6 +188,13 @@ func (r *routing) addIdentityHeaders(routes []Route) {
 	}
 	for i := 0; len(headers) > 0 && i < len(routes); i++ {
 		names := headers[destination{routes[i].Workspace, routes[i].Service}]
+		if owner := routes[i].ServiceWorkspace; owner != routes[i].Workspace {
+			for _, name := range headers[destination{owner, routes[i].Service}] {
+				if !slices.Contains(names, name) {
+					names = append(slices.Clip(names), name)
+				}
+			}
+		}
 		_, reads := r.routes[i].filters.IdentityHeaders()
 		for _, read := range reads {
 			if n := slices.IndexFunc(names, func(name string) bool { return exchange.Lookalike(name, read) }); n >= 0 {

@@ -10,8 +10,9 @@ import (
 
 // Access says who may use a route.
 type Access struct {
-	Workspace string
-	// Protected means that the route needs credentials. Public means that it needs none on purpose.
+	// Workspace is the route's, and ServiceWorkspace that of its Service document, if there is one.
+	Workspace, ServiceWorkspace string
+	// Protected means that the route needs credentials, or admits only some addresses. Public means that it needs none on purpose.
 	Protected, Public bool
 	// Optional means that a protected route also admits requests without credentials.
 	Optional bool

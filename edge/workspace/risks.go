@@ -53,7 +53,7 @@ func (p *planner) checkProtection(plan *api.Plan, reroutes []config.Reroute) {
 		}
 		seen[r.Before.Route] = true
 		plan.Risks = append(plan.Risks, api.Risk{Kind: api.RiskUnprotected, FileProblem: api.FileProblem(p.problemAt(config.Ref{Kind: config.KindRoute, Name: r.After.Route}, "spec",
-			fmt.Sprintf("a route that needs no credentials for %s, which route %s has protected with %s", r.Request, r.Before.Route, r.Before.Auth), "auth, or anybody can send these requests"))})
+			fmt.Sprintf("a route that needs no credentials for %s, which route %s has protected with %s", r.Request, r.Before.Route, cmp.Or(r.Before.Auth, "an allow list")), "auth, or anybody can send these requests"))})
 	}
 }
 
@@ -64,7 +64,7 @@ func (p *planner) opens(r config.Reroute) bool {
 	if !before.Protected || r.After.Route == "" || after.Protected && (!after.Optional || before.Optional) {
 		return false
 	}
-	return !after.Public && !after.Optional || accessOf(p.before, r.After.Route) == after
+	return r.After.Auth == "" || accessOf(p.before, r.After.Route) == after
 }
 
 // accessOf returns the zero value if there is no such route.

@@ -98,6 +98,30 @@ func TestClientsCannotSetIdentityHeaders(t *testing.T) {
 	}
 }
 
+func TestOwnersIdentityHeadersCountInAllWorkspaces(t *testing.T) {
+	r := newRig(t, "")
+	for owner, removed := range map[string]bool{"protected": true, "public": false} {
+		r.change = func(route *gateway.Route) { route.Workspace, route.ServiceWorkspace = route.ID, owner }
+		r.configure(authenticator("a", "", "") + "- {id: protected, path: /a, upstream: users, auth: a}\n- {id: public, path: /b, upstream: users}\n")
+		if got := upstreamHeader(t, r.Ask("GET", "/b", "X-User-ID: ann"))["x-user-id"]; (got == nil) != removed {
+			t.Errorf("if the workspace of the %s route owns the service, it gets %q", owner, got)
+		}
+	}
+}
+
+func TestAllowListsProtectTheirPaths(t *testing.T) {
+	r := newRig(t, `
+- {id: rest, upstream: users}
+- {id: office, path: /office/**, methods: [GET], upstream: users, addresses: {allow: [192.0.2.0/24]}}
+- {id: shop, path: /shop/**, upstream: users, addresses: {deny: [192.0.2.0/24]}}
+`)
+	for request, want := range map[string]int{"GET /office": 403, "GET /OFFICE/a": 403, "POST /office": 403, "GET /offices": 200, "GET /SHOP": 200} {
+		if method, path, _ := strings.Cut(request, " "); r.Ask(method, path).StatusCode != want {
+			t.Errorf("%s does not get %d", request, want)
+		}
+	}
+}
+
 func TestCredentialsInAnotherRoutesIdentityHeader(t *testing.T) {
 	r := newRig(t, authenticator("a", "", "claims_to_headers: {inner: X-Token}")+authenticator("b", "header: X-Token", "")+`
 - {id: a, path: /a, upstream: users, auth: a}

@@ -45,6 +45,8 @@ type rig struct {
 	*Rig
 	metrics *prometheus.Registry
 	log     LogBuffer // of the process
+	// change may edit each route after it has been read.
+	change func(*gateway.Route)
 }
 
 // newRig serves documents. The services users and other answer with the header and trailer that they get.
@@ -88,6 +90,9 @@ func (r *rig) configure(documents string) {
 	c := gateway.Config{Services: docs.Services}
 	for _, route := range docs.Routes {
 		c.Routes = append(c.Routes, gateway.Route{Route: route.Route, Forwarding: route.Forwarding(), Filters: docs.Filters(route), Access: route.Access()})
+	}
+	for i := 0; r.change != nil && i < len(c.Routes); i++ {
+		r.change(&c.Routes[i])
 	}
 	r.Configure(c)
 }

@@ -74,6 +74,10 @@ func (m *method) Authenticate(r *filter.Request) auth.Result {
 	if !ok || len(m.decoys) == 0 {
 		return auth.Result{Outcome: auth.Invalid, Reason: "the credentials are not NAME:PASSWORD in base64, or there are no users"}
 	}
+	if r.DryRun { // whoever may explain could otherwise guess passwords, past the route's limits
+		id, _ := identity.New(map[string]any{"sub": name}) // a string can always be encoded
+		return auth.Result{Outcome: auth.Accepted, Identity: id}
+	}
 	// An unknown user takes the same steps with the hash of a real one. It is always the same one,
 	// so the time tells nothing even if the users' costs differ.
 	choice := m.digest(name)

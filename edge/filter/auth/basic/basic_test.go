@@ -47,6 +47,16 @@ func TestOnlyRightPasswordsPass(t *testing.T) {
 	Expect(t, NewRig(t, Any(o)).Ask("GET", "/", header("bob:"+long)).Text, header("bob:"+long))
 }
 
+func TestExplainIsNoOracle(t *testing.T) {
+	m := Build(t, Options{Users: []string{entry("ada", "right", 5)}})
+	for _, credentials := range []string{"ada:right", "ada:wrong", "eve:wrong"} {
+		r := Request("192.0.2.1", header(credentials))
+		if r.DryRun = true; m.Authenticate(r).Outcome != auth.Accepted {
+			t.Errorf("explain tells that %s is wrong", credentials)
+		}
+	}
+}
+
 func TestUnknownUsersCostWhatKnownOnesCost(t *testing.T) {
 	m := Build(t, Options{Users: []string{entry("ada", "a", 5), entry("bob", "b", 6)}}).(*method)
 	var costs []int
