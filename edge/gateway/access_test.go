@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -274,7 +275,7 @@ func TestLinks(t *testing.T) {
 	} {
 		a := r.Ask("GET", target)
 		h, cookies := a.Header, a.Cookies()
-		if a.StatusCode != 303 || h.Get("Location") != want || h.Get("Cache-Control") != "no-store" || h.Get("Referrer-Policy") != "no-referrer" ||
+		if a.StatusCode != http.StatusSeeOther || h.Get("Location") != want || h.Get("Cache-Control") != "no-store" || h.Get("Referrer-Policy") != "no-referrer" ||
 			len(cookies) != 1 || cookies[0].Value != tag.Token() || !cookies[0].HttpOnly || cookies[0].Secure || cookies[0].MaxAge < 3000 || cookies[0].MaxAge > 3600 {
 			t.Errorf("%s: %d %v, want %s", target, a.StatusCode, h, want)
 		}

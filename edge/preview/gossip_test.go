@@ -49,7 +49,9 @@ func newListener(t testing.TB, enabled bool) *listener {
 	go func() { stopped <- l.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		<-stopped
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
 	})
 	return l
 }

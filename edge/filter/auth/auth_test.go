@@ -2,6 +2,7 @@ package auth_test
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +47,7 @@ func TestRefusalsGiveNoOracle(t *testing.T) {
 	first := r.Ask("GET", "/", "Authorization: Bearer garbage")
 	for _, field := range []string{bearer("b", `"sub":"u"`), bearer("a", `"other":1`), bearer("a", `"sub":"u","nbf":9999999999`)} {
 		a := r.Ask("GET", "/", field)
-		if a.StatusCode != 401 || a.Text != first.Text || a.Header.Get("Www-Authenticate") != first.Header.Get("Www-Authenticate") {
+		if a.StatusCode != http.StatusUnauthorized || a.Text != first.Text || a.Header.Get("Www-Authenticate") != first.Header.Get("Www-Authenticate") {
 			t.Errorf("%d %s differs from %s", a.StatusCode, a.Text, first.Text)
 		}
 	}
@@ -198,7 +199,7 @@ func TestExpressions(t *testing.T) {
 		if c.field != "" {
 			refusedWith = append(refusedWith, c.field)
 		}
-		if yes, no := r.Ask("GET", c.admitted, ann, "X-Team: ops"), r.Ask("GET", c.refused, refusedWith...); yes.StatusCode != 200 || no.StatusCode != 403 {
+		if yes, no := r.Ask("GET", c.admitted, ann, "X-Team: ops"), r.Ask("GET", c.refused, refusedWith...); yes.StatusCode != http.StatusOK || no.StatusCode != http.StatusForbidden {
 			t.Errorf("%s: got %d and %d, want 200 and 403", c.expression, yes.StatusCode, no.StatusCode)
 		}
 	}

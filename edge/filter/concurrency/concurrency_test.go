@@ -3,6 +3,7 @@ package concurrency_test
 import (
 	"io"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -49,7 +50,7 @@ func TestSlotIsHeldUntilTheRequestEnds(t *testing.T) {
 			}
 			rig.Ask("GET", "/", "x-key: b").Expect(t, 200, "short")
 			_ = long.Close()
-			gatewaytest.Eventually(t, "the slot is free", func() bool { return rig.Ask("GET", "/", "x-key: a").StatusCode == 200 })
+			gatewaytest.Eventually(t, "the slot is free", func() bool { return rig.Ask("GET", "/", "x-key: a").StatusCode == http.StatusOK })
 		})
 	}
 }

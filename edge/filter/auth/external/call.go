@@ -99,7 +99,7 @@ func (m *method) askHTTP(ctx context.Context, r *filter.Request, body *heldBody)
 	if cookies := request.Header["Cookie"]; len(cookies) > 1 { // HTTP/2 splits them
 		request.Header.Set("Cookie", strings.Join(cookies, "; "))
 	}
-	response, answer, err := m.roundTrip(request, maxDenial) //nolint:bodyclose // roundTrip closes it
+	response, answer, err := m.roundTrip(request, maxDenial)
 	if err != nil {
 		return nil, err
 	} else if response.StatusCode >= http.StatusInternalServerError {
@@ -142,7 +142,7 @@ func (m *method) askGRPC(ctx context.Context, r *filter.Request, body *heldBody)
 	request.Header.Set("Content-Type", "application/grpc")
 	request.Header.Set("Te", "trailers")
 	request.Header.Set("Grpc-Timeout", strconv.FormatInt(max(time.Until(deadline).Milliseconds(), 1), 10)+"m")
-	response, answer, err := m.roundTrip(request, maxCheckResponse) //nolint:bodyclose // roundTrip closes it
+	response, answer, err := m.roundTrip(request, maxCheckResponse)
 	if err != nil {
 		return nil, err
 	}

@@ -53,10 +53,10 @@ func (c *corpus) claims(reason Reason, name, good string, bad ...string) {
 	}
 }
 
-// texts adds two tokens: one with an edited header, and one with edited claims.
-func (c *corpus) texts(reason Reason, what string, edit func(string) string) {
-	c.add(reason, "header: "+what, c.sign(edit(c.header()), claims()), c.token())
-	c.add(reason, "claims: "+what, c.sign(c.header(), edit(claims())), c.token())
+// invalidJSON adds two tokens: one with an edited header, and one with edited claims.
+func (c *corpus) invalidJSON(what string, edit func(string) string) {
+	c.add(ErrJSON, "header: "+what, c.sign(edit(c.header()), claims()), c.token())
+	c.add(ErrJSON, "claims: "+what, c.sign(c.header(), edit(claims())), c.token())
 }
 
 func with(text, member string) string { return text[:len(text)-1] + "," + member + "}" }
@@ -104,16 +104,16 @@ func (c *corpus) serialisation() {
 func (c *corpus) json() {
 	c.rule = "RFC 7515, 5.2; RFC 7519, 7.2"
 	for _, form := range []string{"[%s]", "%q", "%s{}", "%s,", "%s\x00", "%s//", "/**/%s", "\ufeff%s", "null%.0s", "7%.0s", "%.0s", "%.20s"} {
-		c.texts(ErrJSON, form, func(s string) string { return fmt.Sprintf(form, s) })
+		c.invalidJSON(form, func(s string) string { return fmt.Sprintf(form, s) })
 	}
 	for _, member := range []string{``, `x:1`, `'x':1`, `"x"`, `"x":01`, `"x":NaN`, `"x":+1`, `"x":True`, `"x":[1,]`, `"x":"\q"`, "\"x\":\"\n\""} {
-		c.texts(ErrJSON, member, func(s string) string { return with(s, member) })
+		c.invalidJSON(member, func(s string) string { return with(s, member) })
 	}
 	c.rule = "RFC 8725, 3.7"
 	for _, text := range []string{"\xff", "\xc0\xaf", "\xe2\x82", "\xed\xa0\x80", `\ud800`, `\udc00\ud800`} {
-		c.texts(ErrJSON, fmt.Sprintf("%q", text), func(s string) string { return with(s, `"x":"`+text+`"`) })
+		c.invalidJSON(fmt.Sprintf("%q", text), func(s string) string { return with(s, `"x":"`+text+`"`) })
 	}
-	c.texts(ErrJSON, "UTF-16", func(s string) string {
+	c.invalidJSON("UTF-16", func(s string) string {
 		var wide []byte
 		for _, unit := range utf16.Encode([]rune(s)) {
 			wide = append(wide, byte(unit), byte(unit>>8))

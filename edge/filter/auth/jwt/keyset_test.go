@@ -123,8 +123,11 @@ func TestLastGoodSetIsKept(t *testing.T) {
 		"only unusable keys": text(jwks(newSigner("a", "HS256").jwk())),
 		"too long":           text(jwks(evil.jwk()) + strings.Repeat(" ", maxResponseBytes)),
 		"too many keys":      text(jwks(strings.Repeat("{},", maxKeys) + evil.jwk())),
-		"status 500":         func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(500); text(jwks(evil.jwk()))(w, r) },
-		"redirect loop":      redirect("/keys"), "redirect to plain": redirect("http://id.example.com/evil"), "redirect to loopback": redirect("http://127.0.0.1/evil"),
+		"status 500": func(w http.ResponseWriter, r *http.Request) {
+			w.WriteHeader(http.StatusInternalServerError)
+			text(jwks(evil.jwk()))(w, r)
+		},
+		"redirect loop": redirect("/keys"), "redirect to plain": redirect("http://id.example.com/evil"), "redirect to loopback": redirect("http://127.0.0.1/evil"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

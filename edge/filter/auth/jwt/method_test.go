@@ -1,6 +1,7 @@
 package jwt
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -43,7 +44,7 @@ func TestRealProvider(t *testing.T) {
 	o.CA = filter.Secret{Name: "ca", Value: provider.CA, Loaded: true}
 	rig, origin := newRig(t, o)
 	// A request waits only fetchWait for the keys, and a busy machine may take longer.
-	gatewaytest.Eventually(t, "the token is accepted", func() bool { return rig.Ask("GET", path, bearer).StatusCode == 200 })
+	gatewaytest.Eventually(t, "the token is accepted", func() bool { return rig.Ask("GET", path, bearer).StatusCode == http.StatusOK })
 	if got := gatewaytest.Field(origin.Last(), "X-User-ID"); got != "alice" {
 		t.Errorf("X-User-ID is %q", got)
 	}

@@ -3,6 +3,7 @@ package oidc_test
 import (
 	"crypto/sha256"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -187,7 +188,7 @@ func TestOtherSitesCannotLogOut(t *testing.T) {
 	} {
 		c := e.newClient().logIn("ada")
 		stolen := c.snapshot()
-		got, kept := c.do(q.method, "/oauth2/logout", q.fields...), stolen.visit("/").StatusCode == 200
+		got, kept := c.do(q.method, "/oauth2/logout", q.fields...), stolen.visit("/").StatusCode == http.StatusOK
 		if got.StatusCode != q.want || kept != (q.want == 403) || kept != (len(c.cookies()) > 0) {
 			t.Errorf("%+v: got %d; session kept: %t", q, got.StatusCode, kept)
 		}
