@@ -96,7 +96,7 @@ func TestGRPCRefusals(t *testing.T) {
 		{"GET", unaryPath, "", "2", "method-not-allowed"},
 		{"POST", "/a/%00", "", "13", "malformed-path"},
 		{"POST", unaryPath, "1s", "13", "malformed-timeout"},
-		{"POST", "/limited", "", "14", "rate-limited"},
+		{"POST", "/limited", "", "8", "rate-limited"},
 		{"POST", unaryPath, "", "14", "connect-failed"},
 	} {
 		response := r.raw(test.method, test.path, test.timeout)
