@@ -202,6 +202,12 @@ releasebench: build ## Measure releases: aborts, a harmful canary, 1,000,000 use
 		exit !running || running - floor > 200 || allocations > 0 }' || failed="$$failed cohort"; \
 	if [ -n "$$failed" ]; then echo "failed:$$failed"; exit 1; fi
 
+.PHONY: authbench
+authbench: ## Measure JWT checks, 1,000,000 forged release tags, and the start of a preview (3 minutes)
+	go test -v -count 1 -run '^TestCorpus$$' -bench . ./edge/filter/auth/jwt
+	go test -v -count 1 -timeout 30m -run '^TestForgedTags' ./edge/gateway -forged-tags 1000000
+	go test -v -count 1 -run '^TestPreview$$' ./cmd/grayfed -preview-runs 10
+
 .PHONY: quotabench
 quotabench: redis ## Measure quotas: cost, memory, accuracy with and without Redis; fail over Sentinel and Cluster (2 minutes)
 	@failed=; for package in ./edge/filter/ratelimit ./edge/quota ./edge/quota/redis ./edge; do \
