@@ -92,9 +92,9 @@ func (c *Client) Close() error { return c.client.Close() }
 func (c *Client) Do(ctx context.Context, calls []quota.Call) error {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
-	err := c.run(ctx, calls, c.script.EvalSha)
+	err := c.run(ctx, calls, "evalsha", c.script.Hash())
 	if goredis.HasErrorPrefix(err, "NOSCRIPT") { // after a restart or failover; EVAL also stores the script
-		err = c.run(ctx, calls, c.script.Eval)
+		err = c.run(ctx, calls, "eval", source)
 	}
 	if cluster, ok := c.client.(*goredis.ClusterClient); ok && err != nil {
 		cluster.ReloadState(ctx) // a dead node sends no redirect to its successor
@@ -102,13 +102,21 @@ func (c *Client) Do(ctx context.Context, calls []quota.Call) error {
 	return err
 }
 
+// unrepeated is a command that follows redirects, but is not sent again after its connection broke.
+// MaxRetries does not prevent that in a cluster.
+type unrepeated struct{ *goredis.Cmd }
+
+func (unrepeated) NoRetry() bool { return true }
+
 // run makes the calls that have no answer yet. It returns NOSCRIPT only if nothing else went wrong.
-func (c *Client) run(ctx context.Context, calls []quota.Call, eval func(context.Context, goredis.Scripter, []string, ...any) *goredis.Cmd) (failure error) {
+func (c *Client) run(ctx context.Context, calls []quota.Call, eval, script string) (failure error) {
 	pipeline, commands := c.client.Pipeline(), make([]*goredis.Cmd, len(calls))
 	for i, call := range calls {
 		if !call.Answered {
-			commands[i] = eval(ctx, pipeline, []string{c.opts.Prefix + hex.EncodeToString(call.Name[:])},
+			commands[i] = goredis.NewCmd(ctx, eval, script, 1, c.opts.Prefix+hex.EncodeToString(call.Name[:]),
 				int64(call.Interval), int64(call.Window), int64(call.MaxDebt), int64(call.Debt), call.Charge, call.Least, call.Most)
+			commands[i].SetFirstKeyPos(3)
+			_ = pipeline.Process(ctx, unrepeated{commands[i]}) // it only queues
 		}
 	}
 	_, pipelineErr := pipeline.Exec(ctx)

@@ -325,3 +325,27 @@ func TestCluster(t *testing.T) {
 		expectOneLimit(t, a, b, "after")
 	}
 }
+
+func TestCallWithoutAnAnswerIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t, "cluster-enabled yes", "cluster-announce-ip 127.0.0.1")
+	link := server.Link()
+	server.CLI("config", "set", "cluster-announce-port", strings.TrimPrefix(link.Address, "127.0.0.1:"))
+	server.CLI("cluster", "addslotsrange", "0", "16383")
+	gatewaytest.Eventually(t, "the cluster is ready", func() bool { return strings.Contains(server.CLI("cluster", "info"), "cluster_state:ok") })
+	for _, cluster := range []bool{false, true} {
+		client := redis.New(redis.Options{Addresses: []string{link.Address}, Cluster: cluster, Prefix: fmt.Sprint(cluster), Timeout: patience})
+		defer client.Close()
+		ask := func(most int64, lose bool) (granted int64) {
+			link.LoseAnswers.Store(lose)
+			calls := []quota.Call{{Interval: time.Hour, Window: 10 * time.Hour, MaxDebt: 10 * time.Hour, Most: most}}
+			if err := client.Do(t.Context(), calls); (err != nil) != lose {
+				t.Fatalf("cluster: %v, answer lost: %v, but got %v", cluster, lose, err)
+			}
+			return calls[0].Granted
+		}
+		ask(1, false)
+		ask(1, true)
+		expect(t, fmt.Sprint("tokens left, cluster: ", cluster), ask(10, false), 8)
+	}
+}

@@ -2,6 +2,7 @@
 package redistest
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"os"
@@ -105,6 +106,8 @@ type Link struct {
 	Address string
 	// Cut makes the link lose all bytes, without closing connections.
 	Cut atomic.Bool
+	// LoseAnswers makes the link close a connection instead of passing on a list of two numbers.
+	LoseAnswers atomic.Bool
 }
 
 // Link returns a new link to the server.
@@ -138,7 +141,7 @@ func (l *Link) carry(from io.Reader, to io.WriteCloser) {
 	defer to.Close()
 	for buffer := make([]byte, 32<<10); ; {
 		n, err := from.Read(buffer)
-		if err != nil {
+		if err != nil || l.LoseAnswers.Load() && bytes.HasPrefix(buffer[:n], []byte("*2\r\n:")) {
 			return
 		}
 		if !l.Cut.Load() {
