@@ -95,7 +95,11 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 	for _, v := range variables {
 		options = append(options, cel.Variable(v.name, v.of))
 	}
-	return cel.NewEnv(options...)
+	env, err := cel.NewEnv(options...)
+	if err != nil {
+		return nil, err
+	}
+	return limitComparisons(env)
 })
 
 // compileExpression returns nil for "". The error is a [federation.FieldErrors].
