@@ -114,6 +114,7 @@ type links struct {
 	shadowed       map[federation.Fingerprint]bool     // the keys of matchers that several routes have
 	covering       map[string][]*federation.Release    // releases, by service
 	hosts          map[string][]certifiedHost          // by what follows the first label
+	hasAllowList   bool                                // a route has one, or had one before replaceRoutes
 }
 
 func newSetBuilder(m mode, size int) *setBuilder {
@@ -208,7 +209,7 @@ func (b *setBuilder) seal(previous *route.Table) (_ *Documents, err error) {
 		return nil, Problems{{Found: "routes that do not fit into one table (" + err.Error() + ")", Allowed: "fewer"}}
 	}
 	d.linkWarnings = b.warnings
-	if len(b.authenticators) > 0 {
+	if len(b.authenticators) > 0 || b.hasAllowList {
 		b.warnings = slices.Concat(b.warnings, d.protectionWarnings(), d.loginWarnings())
 	}
 	slices.SortStableFunc(b.warnings, comparePositions)

@@ -19,7 +19,7 @@ func (r *Route) Access() route.Access {
 		case auth.Options:
 			access.Optional = o.Optional
 		case addresses.Options:
-			if r.authenticators == nil && (o.Allow != nil || o.AllowFile.Name != "") {
+			if access.AllowList = o.Allow != nil || o.AllowFile.Name != ""; access.AllowList && r.authenticators == nil {
 				access.Protected, access.Optional = true, true
 			}
 		}
@@ -67,7 +67,7 @@ func (r *Route) exposes(other *Route) (found, allowed string) {
 	const confirm = "auth on this route too, or auth: public if this is meant"
 	name := federation.Quote(other.ID)
 	switch {
-	case other.authenticators == nil:
+	case !other.Access().Protected, other.authenticators == nil && r.Access().AllowList:
 	case r.compiled.Precedes(other.compiled):
 		return fmt.Sprintf("a route without auth that takes requests from the protected route %s", name), confirm
 	case r.Workspace != other.Workspace:

@@ -35,3 +35,18 @@ func TestWarningsOfUnprotectedPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningsOfAllowLists(t *testing.T) {
+	for other, warns := range map[string]bool{"": true, ", auth: public": false, ", addresses: {allow: [10.0.0.0/8]}": false} {
+		text := `
+- {id: office, upstream: "http://a.test", headers: {x-debug: "1"}, addresses: {allow: [192.0.2.0/24]}}
+- {id: rest, upstream: "http://a.test"` + other + "}"
+		docs, err := config.ParseDocuments([]config.File{{Name: "f", Data: []byte(text)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(docs.Warnings); strings.Contains(got, "are refused") != warns {
+			t.Errorf("%q: %s", other, got)
+		}
+	}
+}

@@ -110,6 +110,7 @@ func (b *setBuilder) linkRoute(doc *decoded) {
 		b.protocols[r.Service], b.set.URLRoutes = r, append(b.set.URLRoutes, r)
 	}
 	b.warnIfShadowed(doc)
+	b.hasAllowList = b.hasAllowList || r.Access().AllowList
 	b.set.Routes = append(b.set.Routes, r)
 }
 

@@ -16,6 +16,14 @@ type Access struct {
 	Protected, Public bool
 	// Optional means that a protected route also admits requests without credentials.
 	Optional bool
+	// AllowList means that the route admits only some addresses.
+	AllowList bool
+}
+
+// Replaces reports whether a route may take the requests of a protected one: it needs credentials, or
+// the same kinds of proof as the other.
+func (a *Access) Replaces(other *Access) bool {
+	return a.Protected && (!a.Optional || other.Optional && (a.AllowList || !other.AllowList))
 }
 
 // Protection finds the protected route that a request has missed on its way to a wider one. A request
@@ -30,26 +38,30 @@ type Protection struct {
 	loose   *Table
 	indexes []int       // in table, by loose's index
 	folded  []*Compiled // the routes of loose, by table's index
+	// exact is true for a route that needs no check if the request's path is folded already, by table's index.
+	exact []bool
 }
 
 // NewProtection returns the protection of a table's routes, or nil if none is protected. It keeps access.
 func NewProtection(t *Table, access []Access) *Protection {
-	protects := make(map[string]bool)
-	for _, a := range access {
+	protects, unfolded := make(map[string]bool), make(map[string]bool) // by workspace
+	for i, a := range access {
 		if a.Protected {
 			protects[a.Workspace] = true
+			unfolded[a.Workspace] = unfolded[a.Workspace] || !t.routes[i].pattern.isFolded()
 		}
 	}
 	if len(protects) == 0 {
 		return nil
 	}
-	p := &Protection{table: t, access: access, folded: make([]*Compiled, len(access))}
+	p := &Protection{table: t, access: access, folded: make([]*Compiled, len(access)), exact: make([]bool, len(access))}
 	var routes []*Compiled
 	for i, c := range t.routes {
 		if protects[access[i].Workspace] {
 			loose := *c
 			loose.pattern, loose.anyRequest = c.pattern.folded(), access[i].Protected
 			routes, p.indexes, p.folded[i] = append(routes, &loose), append(p.indexes, i), &loose
+			p.exact[i] = access[i].Protected && !access[i].Optional && !unfolded[access[i].Workspace]
 		}
 	}
 	p.loose, _ = NewCompiledTable(routes, nil) // they fit into t
@@ -69,7 +81,7 @@ type ProtectionCheck struct {
 // another route. It returns -1 if there is none. It does not allocate for the usual request.
 func (p *Protection) Missed(in *Input, matched int, c *ProtectionCheck) int {
 	plain := isFolded(in.Path)
-	if a := &p.access[matched]; p.folded[matched] == nil || a.Protected && !a.Optional && plain {
+	if p.folded[matched] == nil || p.exact[matched] && plain {
 		return -1
 	}
 	skip := c.loose.skip
@@ -102,12 +114,14 @@ func (c *ProtectionCheck) skip(looseIndex int) bool {
 	index := c.p.indexes[looseIndex]
 	route, matched := c.p.table.routes[index], c.p.table.routes[c.matched]
 	access, matchedAccess := &c.p.access[index], &c.p.access[c.matched]
-	bothGuard := matchedAccess.Protected && (!matchedAccess.Optional || access.Optional)
+	bothGuard := matchedAccess.Replaces(access)
 	switch {
 	case access.Workspace != matchedAccess.Workspace:
 		return true
-	case !access.Protected || index == c.matched:
+	case index == c.matched:
 		return false
+	case !access.Protected: // it opens other spellings of its path only at its own service
+		return route.Service != matched.Service && !route.pattern.match(c.path)
 	case !route.sharesMethod(matched): // a public GET next to a protected POST
 		return true
 	case bothGuard && len(route.Methods) > 0 && !slices.Contains(route.Methods, c.loose.Method):
@@ -140,6 +154,19 @@ func (p *pattern) match(path string) bool {
 		}
 	}
 	return p.rest || !more
+}
+
+// isFolded reports whether the pattern is spelled like a path from [foldPath].
+func (p *pattern) isFolded() bool {
+	for i, s := range p.segments {
+		switch {
+		case s.kind == segmentLiteral && (!isFolded(s.text) || s.text == "" && i > 0):
+			return false
+		case s.kind == segmentRegex && (!isFolded(strings.TrimPrefix(s.regex.String(), `\A`)) || strings.Contains(s.regex.String(), "[:upper:]")):
+			return false
+		}
+	}
+	return true
 }
 
 // folded returns the pattern for paths from [foldPath].

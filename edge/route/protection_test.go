@@ -43,6 +43,25 @@ func TestProtectionStaysInItsWorkspace(t *testing.T) {
 	}
 }
 
+func TestProtectedPatternsMayHaveAnySpelling(t *testing.T) {
+	for pattern, path := range map[string]string{"/Admin/**": "/admin/a", "/admin/": "/admin", "/a%3Ab": "/a:b", "/{a:Admin|Ops}": "/ops"} {
+		match := protect(t, route.Route{ID: "A-REST"}, route.Route{ID: "A-ADMIN", Path: pattern})
+		if got, other := match("GET", path), match("GET", "/other"); got != "A-ADMIN" || other != "A-REST" {
+			t.Errorf("%s: %s goes to %s, and /other to %s", pattern, path, got, other)
+		}
+	}
+}
+
+func TestPublicRouteOfAnotherServiceOpensNoSpelling(t *testing.T) {
+	for service, want := range map[string]string{"docs": "A-ADMIN", "app": "a-rest"} {
+		match := protect(t, route.Route{ID: "a-rest", Service: "app"}, route.Route{ID: "A-ADMIN", Path: "/admin/**", Service: "app"},
+			route.Route{ID: "a-help", Path: "/admin/{page}/help", Service: service})
+		if got := match("GET", "/ADMIN/users/help"); got != want {
+			t.Errorf("with help from %s: got %s, want %s", service, got, want)
+		}
+	}
+}
+
 // Whatever comes between a protected prefix and the rest, in any letter case, the request is protected.
 func FuzzProtection(f *testing.F) {
 	for _, seed := range []string{"", "/", ";a/b", "%2f", "/a/..;/..%5Cadmin", "/%", "/.;"} {

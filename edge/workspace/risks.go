@@ -61,7 +61,7 @@ func (p *planner) checkProtection(plan *api.Plan, reroutes []config.Reroute) {
 // this is meant. It says so by giving the request's new route auth: public or optional.
 func (p *planner) opens(r config.Reroute) bool {
 	before, after := accessOf(p.before, r.Before.Route), accessOf(p.after, r.After.Route)
-	if !before.Protected || r.After.Route == "" || after.Protected && (!after.Optional || before.Optional) {
+	if !before.Protected || r.After.Route == "" || after.Replaces(&before) {
 		return false
 	}
 	return r.After.Auth == "" || accessOf(p.before, r.After.Route) == after

@@ -123,6 +123,18 @@ func TestAllowListsProtectTheirPaths(t *testing.T) {
 	}
 }
 
+func TestOptionalRoutesDoNotAnswerForAllowLists(t *testing.T) {
+	const office = "- {id: office, path: /office/**, methods: [GET], upstream: users, addresses: {allow: [192.0.2.0/24]}%s}\n"
+	for _, auth := range []string{"", ", auth: {any: [a], optional: true}"} {
+		for rest, want := range map[string]int{"auth: {any: [a], optional: true}": 403, "addresses: {allow: [127.0.0.0/8]}": 200} {
+			r := newRig(t, authenticator("a", "", "")+fmt.Sprintf(office, auth)+"- {id: rest, upstream: users, "+rest+"}\n")
+			if got := r.Ask("POST", "/office").StatusCode; got != want {
+				t.Errorf("office%s, next to %s: got %d, want %d", auth, rest, got, want)
+			}
+		}
+	}
+}
+
 func TestCredentialsInAnotherRoutesIdentityHeader(t *testing.T) {
 	r := newRig(t, authenticator("a", "", "claims_to_headers: {inner: X-Token}")+authenticator("b", "header: X-Token", "")+`
 - {id: a, path: /a, upstream: users, auth: a}
