@@ -86,14 +86,14 @@ func TestClientsCannotSetIdentityHeaders(t *testing.T) {
 - {id: public, path: /public, upstream: users}
 - {id: other, path: /other, upstream: other}
 `)
-	forged := "X-User-ID: forged\r\nx_user.id: forged\r\nX-USER-ID: forged\r\nx-scopes: forged\r\nX-Mail: forged\r\nx_mail: forged\r\n"
+	forged := "X-User-ID: forged\r\nx_user.id: forged\r\nX-USER-ID: forged\r\nx-scopes: forged\r\nX-Mail: forged\r\nx_mail: forged\r\nX-Original-URL: forged\r\n"
 	for path, credentials := range map[string]string{"/protected": bearer("a", `"other":1`), "/optional": "A: b", "/public": "A: b", "/other": "A: b"} {
 		c := r.Dial()
 		c.Send("POST " + path + " HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n" + credentials + "\r\n" + forged + "\r\n1\r\na\r\n0\r\nKept: yes\r\n" + forged + "\r\n")
 		a := c.Receive("POST")
 		a.Expect(t, 200, "Kept: yes")
 		// Nothing tells the other service to believe these headers.
-		if n := strings.Count(a.Text, "forged"); path == "/other" && n != 12 || path != "/other" && n != 0 {
+		if n := strings.Count(a.Text, "forged"); path == "/other" && n != 14 || path != "/other" && n != 0 {
 			t.Errorf("%s: the service got\n%s", path, a.Text)
 		}
 	}

@@ -88,6 +88,8 @@ func (o Options) Compile(route filter.Route, _ []filter.Filter) (filter.Filter, 
 		return nil, fmt.Errorf("auth: %d names, but %d authenticators", len(names), len(o.Authenticators))
 	}
 	g := &guard{Options: o, route: route.ID, expression: expression, log: route.Host.Log}
+	// IIS, and frameworks such as Laminas and older Symfony, serve the path in these instead of the request's.
+	g.identityHeaders = []string{"X-Original-URL", "X-Rewrite-URL"}
 	for _, a := range o.Authenticators {
 		method, err := a.share(route.Host)
 		headers, wrong := a.claimHeaders()
