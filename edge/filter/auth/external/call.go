@@ -99,7 +99,7 @@ func (m *method) askHTTP(ctx context.Context, r *filter.Request, body *heldBody)
 	if cookies := request.Header["Cookie"]; len(cookies) > 1 { // HTTP/2 splits them
 		request.Header.Set("Cookie", strings.Join(cookies, "; "))
 	}
-	response, answer, err := m.roundTrip(request, maxDenial)
+	response, answer, err := m.roundTrip(request, maxDenial) //nolint:bodyclose // roundTrip closes it
 	if err != nil {
 		return nil, err
 	} else if response.StatusCode >= http.StatusInternalServerError {
